@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
@@ -14,6 +13,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 type fullStore struct {
@@ -29,7 +29,7 @@ func (s *fullStore) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse,
 }
 
 func TestReadyOnceTheSystemObjectsExist(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		store := &fullStore{KV: storagetest.New(t)}
 		startAndAsk := func() error {
 			s, err := apiserver.New(apiserver.Config{KV: store, Resources: registry.All(registry.Options{})})

@@ -16,10 +16,11 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/kube/nodeview"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestNodesGetOnlyWhatTheyUse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s, ctx := apitest.Start(t), t.Context()
 		must := func(_ any, err error) {
 			t.Helper()

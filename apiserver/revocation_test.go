@@ -16,6 +16,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // stalled is a client that reads nothing until resume is closed.
@@ -27,7 +28,7 @@ type stalled struct {
 func (s stalled) Flush() { <-s.resume }
 
 func TestSlowClientsGainNothingAfterARevocation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		const path = "/api/v1/namespaces/default/secrets"
 		api, resume := apitest.Start(t), make(chan struct{})
 		var revoked atomic.Bool

@@ -17,6 +17,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestInformersShareDecodedPods(t *testing.T) {
@@ -89,7 +90,7 @@ func TestSharedPodsShareMemory(t *testing.T) {
 }
 
 func TestPredecodedPodsAreListedWithoutDecoding(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		const pods = 100
 		s := apitest.Start(t)
 		go s.PredecodePods(t.Context())

@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -15,6 +14,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/storage"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // stuckKV never responds for objects named "stuck".
@@ -29,7 +29,7 @@ func (s stuckKV) Range(ctx context.Context, r *kv.RangeRequest) (*kv.RangeRespon
 }
 
 func TestClientCanOnlyShortenTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s := apitest.Start(t, func(c *apiserver.Config) { c.KV = stuckKV{c.KV} })
 		get := func(timeout string) error {
 			return s.CoreV1().RESTClient().Get().AbsPath("/api/v1/nodes/stuck").Param("timeout", timeout).Do(t.Context()).Error()

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/backup"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 var errRefused = errors.New("access denied")
@@ -26,11 +26,11 @@ func refuse(call, part string) func(string, string) error {
 
 // bubble runs a subtest on a synthetic clock.
 func bubble(t *testing.T, name string, f func(*testing.T)) {
-	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
+	t.Run(name, func(t *testing.T) { bubbletest.Run(t, f) })
 }
 
 func TestLagWithoutSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c, to := newCluster("a"), newMemory()
 		to.intercept(refuse("put", "/snapshot/"))
 		a := c.archive(t, 0, backup.Config{Target: to})
@@ -104,7 +104,7 @@ func TestArchiveIsRepaired(t *testing.T) {
 }
 
 func TestSharedTarget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		to := newMemory()
 		cfg := backup.Config{Target: to, SnapshotInterval: 2 * time.Second, Keep: 4 * time.Second}
 		stopped, busy := newCluster("a"), newCluster("b")
@@ -165,7 +165,7 @@ func (h hungTarget) Create(context.Context) error {
 }
 
 func TestTargetHangsFromTheStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		a := newCluster("a").archive(t, 0, backup.Config{Target: hungTarget{newMemory(), t}})
 		time.Sleep(time.Minute)
 		if s := a.Status(); s.Verified || !errors.Is(s.Err, context.DeadlineExceeded) {
@@ -255,7 +255,7 @@ func TestRestoreFailsInsteadOfReturningAnotherMoment(t *testing.T) {
 }
 
 func TestRestoreTimeOfIdleCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c, to := newCluster("a"), newMemory()
 		c.archive(t, 0, backup.Config{Target: to})
 		last := c.writeFor(5 * time.Second)
@@ -269,7 +269,7 @@ func TestRestoreTimeOfIdleCluster(t *testing.T) {
 
 // The archiver replaces small segments with a large one after a restore has listed them.
 func TestRestoreWhileSegmentsAreMerged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c, to := newCluster("a"), newMemory()
 		c.archive(t, 0, backup.Config{Target: to})
 		last := c.writeFor(10 * time.Second)
@@ -285,7 +285,7 @@ func TestRestoreWhileSegmentsAreMerged(t *testing.T) {
 }
 
 func TestStrayObjects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c, to := newCluster("a"), newMemory()
 		a := c.archive(t, 0, backup.Config{Target: to})
 		last := c.writeFor(5 * time.Second)

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/xebec-io/xebec/backup"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
 
@@ -62,7 +62,7 @@ func TestRolledBackMember(t *testing.T) {
 
 // A copy of a cluster starts archiving when the archive is still identical to its own log.
 func TestRunningCopy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		original, clone, to := newCluster("a"), newCluster("a"), newMemory()
 		clone.history = "copy"
 		a := original.archive(t, 0, backup.Config{Target: to})
@@ -78,7 +78,7 @@ func TestRunningCopy(t *testing.T) {
 }
 
 func TestForeignSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		a, b, to := newCluster("a"), newCluster("b"), newMemory()
 		a.archive(t, 0, backup.Config{Target: to})
 		a.writeFor(2 * time.Second)
@@ -96,7 +96,7 @@ func TestForeignSnapshot(t *testing.T) {
 }
 
 func TestLostSegmentAfterShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c, to := newCluster("a"), newMemory()
 		a := c.archive(t, 0, backup.Config{Target: to})
 		c.writeFor(5 * time.Second)

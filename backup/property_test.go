@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/backup"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 var (
@@ -38,7 +39,7 @@ func TestFaultyTarget(t *testing.T) {
 	var total coverage
 	for seed := *firstSeed; seed < *firstSeed+uint64(*seeds); seed++ {
 		passed := t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newScenario(t, seed, &total).run() })
+			bubbletest.Run(t, func(t *testing.T) { newScenario(t, seed, &total).run() })
 		})
 		if !passed {
 			t.Fatalf("seed %d failed; replay it with: go test ./backup -run TestFaultyTarget -count=1 -backup.seeds=1 -backup.seed=%d", seed, seed)

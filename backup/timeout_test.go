@@ -5,8 +5,9 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // slowToClose is a target whose objects are empty, and take a while to close.
@@ -22,7 +23,7 @@ func (s slowToClose) Close() error                                        { time
 // A download ends in the background. A quick reader must not take those that are ending for a stall.
 func TestCallWaitsForEarlierCalls(t *testing.T) {
 	for delay, want := range map[time.Duration]error{time.Millisecond: nil, time.Hour: errTooMany} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			target := withTimeouts(slowToClose{delay: delay})
 			defer target.drain(2 * time.Hour)
 			read := func() error {

@@ -3,7 +3,6 @@ package diagnose
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -11,10 +10,11 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/apis/historyapi"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestChangeMustPrecedeTheProblemClosely(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		server := apitest.Start(t)
 		for namespace, lead := range map[string]time.Duration{"before": time.Minute, "long-before": 20 * time.Minute, "after": -time.Minute} {
 			f := newFixture(t, server, namespace)

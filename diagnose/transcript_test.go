@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/datadriven"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/apis/gatewaycrd"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -32,7 +32,7 @@ import (
 // continue on indented lines. A question is asked an hour later, unless it has after=DURATION.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			datadriven.RunTest(t, path, newFixture(t, apitest.Start(t), "shop").run)
 		})
 	})

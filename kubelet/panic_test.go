@@ -5,12 +5,12 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"k8s.io/client-go/tools/record"
 
 	"github.com/xebec-io/xebec/internal/component"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // The kubelet of this test has no runtime, so every sync panics.
@@ -27,7 +27,7 @@ func TestPanicAffectsOnlyItsPod(t *testing.T) {
 }
 
 func TestPanicInBackgroundRestartsKubelet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		k := testKubelet(t)
 		k.Logger = slog.New(slog.DiscardHandler)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -7,7 +7,6 @@ import (
 	"math"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
@@ -53,7 +53,7 @@ func TestHugeGracePeriodDoesNotKillAtOnce(t *testing.T) {
 }
 
 func TestOnlyInterruptedPreStopHookRunsAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		const hook = 10 * time.Second
 		pod := &corev1.Pod{Spec: corev1.PodSpec{TerminationGracePeriodSeconds: new(int64(30)), Containers: []corev1.Container{{
 			Name: "app", Lifecycle: &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 10}}},
@@ -73,7 +73,7 @@ func TestOnlyInterruptedPreStopHookRunsAgain(t *testing.T) {
 
 // The shell of a debug container ignores SIGTERM, so it lasts for the whole grace period.
 func TestSidecarDoesNotWaitForDebugContainer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		pod := &corev1.Pod{Spec: corev1.PodSpec{
 			TerminationGracePeriodSeconds: new(int64(30)),
 			InitContainers:                []corev1.Container{{Name: "sidecar", RestartPolicy: new(corev1.ContainerRestartPolicyAlways)}},

@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/proxy/rules"
 )
 
@@ -53,7 +53,7 @@ func (b *flakyBackend) Apply(table rules.Table) error {
 }
 
 func TestBackendGetsWholeTablesWithoutDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		service := func(name string, ips ...string) *corev1.Service {
 			return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "a"}, Spec: corev1.ServiceSpec{ClusterIPs: ips, Ports: []corev1.ServicePort{{Port: 80}}}}
 		}

@@ -8,11 +8,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // If writes had to wait for the disk here, the test would end in a deadlock.
 func TestFlushDuringAnotherStopsNoWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var slow atomic.Bool
 		written := make(chan struct{})
 		s := open(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -38,7 +40,7 @@ func TestFlushDuringAnotherStopsNoWrite(t *testing.T) {
 }
 
 func TestSmallDatabaseHasSmallMemtables(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s, value := open(t, vfs.NewMem()), strings.Repeat("x", 16<<10)
 		for range memTableBytes / len(value) {
 			s.apply(put("a", value))
@@ -55,7 +57,7 @@ func TestSmallDatabaseHasSmallMemtables(t *testing.T) {
 
 // If writes had to wait for the disk here, the test would end in a deadlock.
 func TestEarlyFlushStopsNoWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var slow atomic.Bool
 		synced := make(chan struct{})
 		s := open(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

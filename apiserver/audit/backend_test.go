@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // recorder remembers batches as they were sent.
@@ -70,7 +72,7 @@ func start(t *testing.T, d Delivery, r *recorder) (*backend, func()) {
 // A batch is sent when it is full or its first event has waited long enough. The rest is flushed at
 // shutdown.
 func TestBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := &recorder{}
 		o, stop := start(t, Delivery{Mode: Batch, BufferSize: 10, MaxSize: 3, MaxWait: time.Minute}, r)
 		for _, e := range []string{"a", "b", "c", "d"} {
@@ -98,7 +100,7 @@ func TestBatches(t *testing.T) {
 
 // A slow or stalled backend costs bounded memory and blocks no request.
 func TestQueueIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := &recorder{slow: time.Hour}
 		o, stop := start(t, Delivery{Mode: Batch, BufferSize: 100, MaxSize: 1}, r)
 		began, refused := time.Now(), 0
@@ -122,7 +124,7 @@ func TestQueueIsBounded(t *testing.T) {
 }
 
 func TestThrottle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := &recorder{}
 		o, stop := start(t, Delivery{Mode: Batch, BufferSize: 100, MaxSize: 1, QPS: 1, Burst: 3}, r)
 		for i := range 10 {
@@ -138,7 +140,7 @@ func TestThrottle(t *testing.T) {
 }
 
 func TestLostEventsAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := &recorder{fails: true}
 		o, stop := start(t, Delivery{Mode: Batch, BufferSize: 100, MaxSize: 2, MaxWait: time.Second}, r)
 		for range 4 {
@@ -153,7 +155,7 @@ func TestLostEventsAreCounted(t *testing.T) {
 
 // Events that the throttle delays for too long at shutdown are dropped and counted.
 func TestEndBeforeItsTurn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := &recorder{}
 		o, stop := start(t, Delivery{Mode: Batch, BufferSize: 100, MaxSize: 1, QPS: 0.01, Burst: 1}, r)
 		for range 4 {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/internal/kube/samplecrd"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const sampleBytes = 32 << 10
@@ -50,7 +51,7 @@ func inStore(pc uintptr) bool {
 func TestMemoryOfDefinitions(t *testing.T) {
 	defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
 	runtime.MemProfileRate = sampleBytes
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s := apitest.Start(t)
 		send := func(method, path string, body []byte) {
 			t.Helper()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/apiserver/authz"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func newGate(t testing.TB, seats int, describe func(*http.Request) Request) *Controller {
@@ -75,7 +76,7 @@ func request(user, verb string) *http.Request {
 
 // A client that floods the server is told to retry later. Other clients are unaffected.
 func TestFlood(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		g := newGate(t, 20, byUser)
 		handler := g.Limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(10 * time.Millisecond) }))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -123,7 +124,7 @@ func TestFlood(t *testing.T) {
 
 // A watch releases its seat once it has started, and other streams never hold one.
 func TestStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		g := newGate(t, 1, byUser)
 		ctx, cancel := context.WithCancel(t.Context())
 		var begun atomic.Int64
@@ -147,7 +148,7 @@ func TestStreams(t *testing.T) {
 
 // A queued request gives up when its client cancels, or after a timeout.
 func TestWaitingEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		g := newGate(t, 1, byUser)
 		hold := make(chan struct{})
 		handler := g.Limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-hold }))

@@ -20,6 +20,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const idleTime = time.Hour
@@ -135,7 +137,7 @@ func (p *peer) expectEndAfter(d time.Duration) {
 func waits(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
 func inBubble(t *testing.T, name string, test func(*testing.T)) {
-	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+	t.Run(name, func(t *testing.T) { bubbletest.Run(t, test) })
 }
 
 func TestMistakes(t *testing.T) {
@@ -201,7 +203,7 @@ func TestMistakes(t *testing.T) {
 }
 
 func TestLargeHeaderIsAnswered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		p := greeted(t, waits)
 		p.ask(1, true, "a", strings.Repeat("a", 3000), "b", strings.Repeat("b", 3000))
 		p.expect("HEADERS 1 431", "DATA 1 32 end")
@@ -209,7 +211,7 @@ func TestLargeHeaderIsAnswered(t *testing.T) {
 }
 
 func TestFlowControl(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		window := func(size uint32) http2.Setting { return http2.Setting{ID: http2.SettingInitialWindowSize, Val: size} }
 		p := greeted(t, func(w http.ResponseWriter, _ *http.Request) { w.Write(noise(40_000)) }, window(10))
 		p.ask(1, true)
@@ -236,7 +238,7 @@ func TestFlowControl(t *testing.T) {
 // Bytes that no handler will read are returned to the connection's window, however their stream
 // ended.
 func TestCreditComesBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		p := greeted(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("Close") != "" {
 				r.Body.Close()
@@ -261,7 +263,7 @@ func TestCreditComesBack(t *testing.T) {
 }
 
 func TestEventsOfManyStreamsAreOneWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		const watchers = 100
 		event := make(chan struct{})
 		p := greeted(t, func(w http.ResponseWriter, r *http.Request) {
@@ -287,7 +289,7 @@ func TestEventsOfManyStreamsAreOneWrite(t *testing.T) {
 }
 
 func TestHandlersAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var running atomic.Int64
 		release := make(chan struct{})
 		p := greeted(t, func(http.ResponseWriter, *http.Request) {
@@ -342,7 +344,7 @@ func TestProvokedResets(t *testing.T) {
 
 // An HPACK bomb: each byte repeats a cookie of 4 KB, and a zero window keeps the handlers running.
 func TestHeadersInUseAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var held atomic.Int64
 		p := greeted(t, func(w http.ResponseWriter, r *http.Request) {
 			held.Add(int64(len(r.Header.Get("Cookie"))))
@@ -395,7 +397,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		failures := make(chan error, 2)
 		p := greeted(t, func(w http.ResponseWriter, r *http.Request) {
 			control := http.NewResponseController(w)
@@ -471,7 +473,7 @@ func FuzzFrames(f *testing.F) {
 	p.WriteGoAway(0, http2.ErrCodeNo, nil)
 	f.Add(seed.Bytes())
 	f.Fuzz(func(t *testing.T, frames []byte) {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			p := connect(t, func(w http.ResponseWriter, r *http.Request) {
 				w.Write(noise(20))
 				io.Copy(w, r.Body)

@@ -5,7 +5,6 @@ import (
 	"math/rand"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -14,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/apiserver/registry"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // edits change a pod by a number below 3, so that the same changes come again with other values,
@@ -38,7 +38,7 @@ var edits = []func(p *corev1.Pod, n int){
 }
 
 func TestRecallEqualsCompare(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // both ways see the same clock
+	bubbletest.Run(t, func(t *testing.T) { // both ways see the same clock
 		l, random := New(registry.NewTable(nil)), rand.New(rand.NewSource(1))
 		kind := corev1.SchemeGroupVersion.WithKind("Pod")
 		short := 0

@@ -19,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/registry"
 	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
 	"github.com/xebec-io/xebec/apiserver/write"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func newUpkeep(t *testing.T, store *storagetest.Store) *Controller {
@@ -78,7 +79,7 @@ func expectEvents(t *testing.T, store *storagetest.Store, want ...string) {
 // In each round one master compacts to the revision of the previous round, and removes events that
 // have not changed for an hour.
 func TestTidy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		store := storagetest.New(t)
 		one, two := newUpkeep(t, store), newUpkeep(t, store)
 		one.addEvent(t, "old")
@@ -101,7 +102,7 @@ func TestTidy(t *testing.T) {
 
 // After an error, the task is repeated within a second. That must not be a new round.
 func TestRetryDoesNotCompactRecentHistory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		store := storagetest.New(t)
 		u := newUpkeep(t, store)
 		rounds(t, 2, u)
@@ -121,7 +122,7 @@ func TestRetryDoesNotCompactRecentHistory(t *testing.T) {
 }
 
 func TestEventsExpireAcrossRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		store := storagetest.New(t)
 		newUpkeep(t, store).addEvent(t, "old")
 		rounds(t, 8, newUpkeep(t, store))
@@ -132,7 +133,7 @@ func TestEventsExpireAcrossRestarts(t *testing.T) {
 }
 
 func TestBatchOfExpiredEventsSparesOneThatChanged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		store := storagetest.New(t)
 		u := newUpkeep(t, store)
 		for i := range 8 {

@@ -3,14 +3,14 @@ package upkeep
 import (
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestOnlyMasterRarelyRenews(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		store := storagetest.New(t)
 		one, two := newUpkeep(t, store), newUpkeep(t, store)
 		one.Address, two.Address = netip.MustParseAddrPort("192.0.2.1:6443"), netip.MustParseAddrPort("192.0.2.2:6443")

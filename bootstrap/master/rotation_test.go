@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,6 +17,7 @@ import (
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
 	"github.com/xebec-io/xebec/bootstrap/internal/recovery"
 	"github.com/xebec-io/xebec/internal/apis/rotation"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
 
@@ -139,7 +139,7 @@ func TestRefusedStepsChangeNothing(t *testing.T) {
 }
 
 func TestTheLatestUsersOfAnOldKeyAreRemembered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := &retirement{State: rotation.State{Subject: rotation.ServiceAccountKey}, lastUse: map[string]time.Time{}}
 		for i := range maxOldUsers + 1 {
 			r.noteOldToken(fmt.Sprint(i))

@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 var errStalled = errors.New("the disk is stalled")
 
 func TestComponentsStopOnlyForALastingStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		const (
 			checks = "xx.xx.xxxx..x....." // x: stalled
 			want   = "rrrrrrrr-------?rr" // r: the component runs after that check

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -16,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestExpectations(t *testing.T) {
@@ -61,7 +61,7 @@ func TestOnlyWatchQueuesTheOwnersOfInitialPods(t *testing.T) {
 	owner := metav1.NewControllerRef(&metav1.ObjectMeta{Name: "set", UID: "set"}, kind)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", OwnerReferences: []metav1.OwnerReference{*owner}}}
 	for _, initial := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			client := fake.NewClientset(pod)
 			cfg := reconcile.Config{Client: client, Informers: informers.NewSharedInformerFactory(client, 0), Logger: slog.New(slog.DiscardHandler), Lifetime: t.Context()}
 			queued := make(chan cache.ObjectName, 1)

@@ -5,11 +5,13 @@ import (
 	"log/slog"
 	"testing"
 	"testing/synctest"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestOrderOfKeys(t *testing.T) {
 	for prefersChanges, want := range map[bool]string{false: "abcdeWXYZ", true: "aWdbXYZce"} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var loop *Loop[rune]

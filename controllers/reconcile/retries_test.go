@@ -8,10 +8,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestManyFailingKeysShareOneRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		const keys = 10_000
 		var failures, successes atomic.Int64
 		var repaired atomic.Bool

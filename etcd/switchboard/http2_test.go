@@ -6,10 +6,11 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func frame(write func(*http2.Framer) error) string {
@@ -46,7 +47,7 @@ func TestStartsWithGRPC(t *testing.T) {
 		"too much data":               {sent: post + strings.Repeat(data, 20) + ack, fails: true},
 		"not HTTP/2":                  {sent: "GET / HTTP/1.1\r\n", fails: true},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			client, server := net.Pipe()
 			defer client.Close()
 			go io.WriteString(client, start+tc.sent)

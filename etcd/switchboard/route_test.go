@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // pipes is a listener for in-memory connections.
@@ -74,7 +76,7 @@ func expectRequest(t *testing.T, b *Board, client net.Conn) {
 
 // A connection pool connects long before its first request.
 func TestSilentClientIsKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		b, port, _ := startInMemory(t, maxPending)
 		client := port.dial(t)
 		time.Sleep(24 * time.Hour)
@@ -83,7 +85,7 @@ func TestSilentClientIsKept(t *testing.T) {
 }
 
 func TestOldestSilentClientIsEvicted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		b, port, log := startInMemory(t, 2)
 		oldest, second, third := port.dial(t), port.dial(t), port.dial(t)
 		if _, err := oldest.Read(make([]byte, 1)); err != io.EOF || log.count(errEvicted.Error()) != 1 {
@@ -95,7 +97,7 @@ func TestOldestSilentClientIsEvicted(t *testing.T) {
 }
 
 func TestRejectionsAreLoggedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		b, port, log := startInMemory(t, maxPending)
 		b.HTTP().Close()
 		for range 20 {

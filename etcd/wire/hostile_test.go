@@ -17,6 +17,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // recording is a connection whose client input is fixed in advance.
@@ -197,7 +199,7 @@ func TestRapidReset(t *testing.T) {
 		"a window overflow":      func(s *script, id uint32) { s.WriteWindowUpdate(id, maxWindow) },
 		"data after the end":     func(s *script, id uint32) { s.WriteData(id, true, make([]byte, prefixSize)) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			server, s := newEcho(Config{}), newScript()
 			server.Direct(oncePath, func(c *Call, _ []byte) bool {
 				c.Go(func() { <-t.Context().Done() })
@@ -219,7 +221,7 @@ func TestRapidReset(t *testing.T) {
 
 // Calls that are reset while they wait for the connection's window do not pile up.
 func TestResetWithoutWindow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s := newScript()
 		for i := range uint32(1000) {
 			s.call(2*i+1, promptPath)
@@ -241,7 +243,7 @@ func TestHeldBytes(t *testing.T) {
 		server.held.Store(maxHeldBytes)
 		return server
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		const field, repeats = 3000, 20 // HPACK needs one byte for each
 		s := newScript()
 		for i := range uint32(100) {
@@ -253,7 +255,7 @@ func TestHeldBytes(t *testing.T) {
 			}
 		})
 	})
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		server, s := exhausted(), newScript()
 		server.Direct(alwaysPath, func(c *Call, _ []byte) bool {
 			c.Send(0, func(dst []byte) []byte { return dst })

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func idle(ctx context.Context) error {
@@ -33,7 +35,7 @@ func start(s *Set, table ...Component) (stop func() error) {
 }
 
 func TestStartsInOrderAndStopsInReverse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var events []string
 		row := func(name string) Component {
 			up := make(chan struct{})
@@ -85,7 +87,7 @@ func TestSupervisedFailuresRestartAndShow(t *testing.T) {
 		}, "panic: bug"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				registry := prometheus.NewRegistry()
 				s := NewSet(nil, registry)
 				var attempts atomic.Int32
@@ -115,7 +117,7 @@ func TestSupervisedFailuresRestartAndShow(t *testing.T) {
 }
 
 func TestStuckWorkShowsUntilItEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s, release := NewSet(nil, nil), make(chan struct{})
 		stop := start(s, Component{Name: "controllers", Run: func(ctx context.Context) error {
 			return Supervise(ctx, nil, "job", func(ctx context.Context) error {
@@ -141,7 +143,7 @@ func TestStuckWorkShowsUntilItEnds(t *testing.T) {
 }
 
 func TestComponentThatDoesNotStopIsNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
 		stop := start(NewSet(nil, nil), Component{Name: "store", Run: idle},

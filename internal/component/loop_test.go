@@ -10,12 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
 func TestLoop(t *testing.T) {
 	for advisory, problem := range map[bool]string{false: "kubelet false broken", true: "kubelet/mirrors true broken"} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			var syncs atomic.Int32
 			var broken atomic.Bool
 			changed, set := make(chan struct{}, 1), NewSet(nil, nil)

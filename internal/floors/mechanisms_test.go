@@ -62,3 +62,13 @@ func TestMechanismsExistOnce(t *testing.T) {
 		}
 	}
 }
+
+// A bubble on several threads crashes the race detector now and then.
+func TestBubblesAreStartedOneWay(t *testing.T) {
+	direct := regexp.MustCompile(`synctest\.Test\(`)
+	for _, file := range manualtest.Files(t) {
+		if path.Ext(file) == ".go" && !within(file, "internal/testing/bubbletest") && direct.MatchString(manualtest.ReadFile(t, file)) {
+			t.Errorf("%s calls synctest.Test: use bubbletest.Run", file)
+		}
+	}
+}

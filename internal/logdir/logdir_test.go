@@ -7,8 +7,9 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func must(t *testing.T, err error) {
@@ -74,7 +75,7 @@ func TestRemovedLogsAreKeptInOrderAndBounded(t *testing.T) {
 func TestCopyWaitsForTheAddonAndRotates(t *testing.T) {
 	root := t.TempDir()
 	defer func() { must(t, debug.SetCrashOutput(nil, debug.CrashOptions{})) }()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c, files := NewCopy(root, "m1", "master"), filepath.Join(root, System, "m1/master/0.log*")
 		fmt.Fprintln(c, strings.Repeat("x", maxHeldBytes))
 		fmt.Fprint(c, "one\ntwo\n")

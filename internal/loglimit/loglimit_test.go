@@ -5,12 +5,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestLimits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var out strings.Builder
 		log := New(slog.New(slog.NewTextHandler(&out, nil)))
 		expect := func(lines int, last string) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 type destination struct {
@@ -22,7 +24,7 @@ func (d *destination) Write(line []byte) (int, error) {
 }
 
 func TestBlockedDestination(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		out := &destination{open: make(chan struct{})}
 		log := New(out, func(w io.Writer) slog.Handler { return slog.NewTextHandler(w, nil) })
 		const total = 2000

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestFor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		start := time.Now()
@@ -50,7 +51,7 @@ func TestFirst(t *testing.T) {
 		"refuses hangs":   " after 1m0s: refuses\nhangs",
 		"":                " after 0s: no address is known",
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			start := time.Now()
 			winner, err := First(t.Context(), time.Second, strings.Fields(candidates), func(ctx context.Context, c string) (string, error) {
 				if c == "hangs" {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,6 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/kubelet/plan"
 )
 
@@ -155,7 +155,7 @@ func TestWatch(t *testing.T) {
 			time.Hour, time.Hour, "3.5s: it failed its startup probe"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				start := time.Now()
 				var mu sync.Mutex
 				var got []string
@@ -195,7 +195,7 @@ func TestWatch(t *testing.T) {
 
 // The runtime is down for a minute, and afterwards the probe's command times out.
 func TestProbeThatCannotRunIsDiscarded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		start := time.Now()
 		probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{}}, PeriodSeconds: 1, FailureThreshold: 1}
 		target := Target{Container: &corev1.Container{LivenessProbe: probe}, Exec: func(ctx context.Context, _ []string, _ time.Duration) (int32, []byte, error) {
@@ -215,7 +215,7 @@ func TestProbeThatCannotRunIsDiscarded(t *testing.T) {
 }
 
 func TestAdoptedContainerLosesReadinessAtItsThreshold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		start := time.Now()
 		probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{}}, PeriodSeconds: 10, FailureThreshold: 2}
 		target := Target{Container: &corev1.Container{ReadinessProbe: probe}, Exec: func(context.Context, []string, time.Duration) (int32, []byte, error) {

@@ -9,12 +9,12 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
@@ -33,7 +33,7 @@ func linkOver(t *testing.T, conn net.Conn, k kind) *link {
 
 func TestSilentLinkIsClosedInTime(t *testing.T) {
 	for _, k := range []kind{kindMessages, kindCalls, kindSnapshot} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			near, far := net.Pipe()
 			go io.Copy(io.Discard, far)
 			began := time.Now()
@@ -47,7 +47,7 @@ func TestSilentLinkIsClosedInTime(t *testing.T) {
 }
 
 func TestSlowLinkStaysOpen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		go io.Copy(io.Discard, far)
 		go func() {
@@ -64,7 +64,7 @@ func TestSlowLinkStaysOpen(t *testing.T) {
 
 // The receiver of a snapshot neither reads nor responds while it syncs the file.
 func TestLinkToBusyMemberStaysOpen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		busy := linkOver(t, far, kindSnapshot)
 		time.AfterFunc(30*time.Second, func() { writeFrame(busy, []byte("done")) })

@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const keys = 3000
@@ -68,7 +70,7 @@ func TestFindsWhatTablesHave(t *testing.T) {
 	}
 }
 
-func TestLetsGoOfDeletedTables(t *testing.T) { synctest.Test(t, letsGoOfDeletedTables) }
+func TestLetsGoOfDeletedTables(t *testing.T) { bubbletest.Run(t, letsGoOfDeletedTables) }
 
 func letsGoOfDeletedTables(t *testing.T) {
 	s, db := filled(t)

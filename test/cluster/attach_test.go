@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const (
@@ -254,7 +255,7 @@ func TestStaleCachesDoNotEndangerAVolume(t *testing.T) {
 func TestAttachUnderFaults(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newScenario(t, seed).moveDisk() })
+			bubbletest.Run(t, func(t *testing.T) { newScenario(t, seed).moveDisk() })
 		})
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const autoscalersPath = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers"
@@ -46,7 +47,7 @@ func (a *adapter) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // autoscaled runs test with a Deployment web of two pods that have been ready for a while.
 func autoscaled(t *testing.T, test func(*cluster, *adapter)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := startAPI(t)
 		c.master = c.newMaster("test", patientElection, t.Output())
 		a := &adapter{next: c.master.next, values: map[string]func() string{}}

@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -38,6 +37,7 @@ import (
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/controllers"
 	"github.com/xebec-io/xebec/internal/kube/election"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/scheduler"
 )
 
@@ -103,7 +103,7 @@ func start(t *testing.T, configure ...func(*controllers.Config)) *cluster {
 // simulate runs test with a cluster on a fake clock, which advances only while all goroutines are
 // blocked. Sleeping in the test therefore lets the controllers finish all work that is due.
 func simulate(t *testing.T, test func(*testing.T, *cluster)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := start(t)
 		time.Sleep(time.Second)
 		test(t, c)

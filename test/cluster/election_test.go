@@ -5,13 +5,13 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/internal/kube/election"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // A leader stops before another candidate can take over, and leaves the successor's lease alone.
@@ -21,7 +21,7 @@ func TestLeaderThatIsCutOff(t *testing.T) {
 		"last renewal is confirmed late":      {9 * time.Second, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				c := startAPI(t)
 				var leaders atomic.Int32
 				campaign := func(identity string) *link {

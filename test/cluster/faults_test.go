@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 var (
@@ -45,7 +45,7 @@ func TestFaults(t *testing.T) { forEachSeed(t, (*scenario).play) }
 func forEachSeed(t *testing.T, play func(*scenario)) {
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		passed := t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { play(newScenario(t, seed)) })
+			bubbletest.Run(t, func(t *testing.T) { play(newScenario(t, seed)) })
 		})
 		if !passed {
 			t.Errorf("seed %d failed; replay: go test ./test/cluster -run %s -count=10 -cluster.seeds=1 -cluster.seed=%[1]d", seed, t.Name())

@@ -5,9 +5,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/scheduler"
 )
 
@@ -28,7 +28,7 @@ profiles:
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := startAPI(t)
 		c.run(func(ctx context.Context) error {
 			return scheduler.Run(ctx, scheduler.Config{Client: c, Identity: "test", Election: patientElection, Settings: settings})

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -20,6 +19,7 @@ import (
 	"github.com/xebec-io/xebec/internal/fence"
 	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // raft simulates the leadership of the masters' store members, and the fence of their log.
@@ -107,7 +107,7 @@ const managerLease = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 
 // withRaft runs a test in which a leads and b stands by.
 func withRaft(t *testing.T, test func(c *cluster, r *raft, a, b *master)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c, r := startAPI(t), newRaft()
 		a, b := c.newRaftMaster(r, "a", c.Shared()), c.newRaftMaster(r, "b", throughLink{c.Shared()})
 		r.elect("a")()
@@ -207,7 +207,7 @@ func TestIdleLeaderRarelyWrites(t *testing.T) {
 }
 
 func TestOnlyCandidateRarelyWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := startAPI(t)
 		var joined atomic.Bool
 		campaign := func(name string) (stop func()) {

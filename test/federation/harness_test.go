@@ -17,7 +17,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -39,6 +38,7 @@ import (
 	"github.com/xebec-io/xebec/internal/kube/election"
 	"github.com/xebec-io/xebec/internal/kube/token"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/scheduler"
 )
@@ -67,7 +67,7 @@ type world struct {
 // simulate runs a test on a fake clock, with a hub and the named members.
 func simulate(t *testing.T, members string, test func(*world)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) { test(newWorld(t, strings.Fields(members)...)) })
+	bubbletest.Run(t, func(t *testing.T) { test(newWorld(t, strings.Fields(members)...)) })
 }
 
 func newWorld(t testing.TB, members ...string) *world {

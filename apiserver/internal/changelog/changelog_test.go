@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const week = 7 * 24 * time.Hour
@@ -102,7 +102,7 @@ func (f *fixture) segments() []*segment {
 }
 
 func TestSeveralMastersKeepEveryChangeOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		f := newFixture(t, 1<<30)
 		masters := []*Log{f.log, New(f.log.Config), New(f.log.Config)}
 		for range 6 {
@@ -168,7 +168,7 @@ func TestManyNamespacesShortenTheLog(t *testing.T) {
 }
 
 func TestExpiryAndSwitchingOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		f := newFixture(t, 1<<30)
 		f.log.Retention = 7 * time.Minute
 		for minute := range 9 {

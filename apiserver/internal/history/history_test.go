@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -26,6 +25,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/apis/historyapi"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/charttest"
 )
 
@@ -47,7 +47,7 @@ type fixture struct {
 
 // simulate runs a test on a fake clock, with the namespace shop.
 func simulate(t *testing.T, test func(fixture), configure ...func(*apiserver.Config)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		f := fixture{T: t, server: apitest.Start(t, configure...)}.as("admin", authn.Masters)
 		time.Sleep(time.Second)
 		f.send("POST", namespaces, "metadata: {name: shop}")

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestRenewKeepsNamesAndSkips(t *testing.T) {
@@ -82,7 +83,7 @@ func TestRenewKubeconfigChangesOnlyOurCertificate(t *testing.T) {
 }
 
 func TestKeeperReportsFailureAndRecovery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		dir, registry := t.TempDir(), prometheus.NewRegistry()
 		must(t, CreateCAs(dir, time.Now()), testMaster.Ensure(dir, time.Now()))
 		own, err := pki.NewReloader(filepath.Join(dir, "store.crt"), filepath.Join(dir, "store.key"))
@@ -113,7 +114,7 @@ func TestKeeperReportsFailureAndRecovery(t *testing.T) {
 
 // `xebec up --certificate-lifetime` replaces the certificates of hosts that are running.
 func TestKeeperNoticesAShorterCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		dir, short := t.TempDir(), testMaster
 		short.Lifetime = 20 * time.Second
 		must(t, CreateCAs(dir, time.Now()), testMaster.Ensure(dir, time.Now()))

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func at(cluster, member uint64, epoch, revision kv.Revision) Position {
@@ -68,7 +68,7 @@ func TestSlowResponseIsNoRollback(t *testing.T) {
 
 // The snapshot of a master from the time when it was the only one has a quorum of its own.
 func TestOneRolledBackMasterLeavesTheOthersInUse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		masters := map[string]Position{"healthy": at(1, 2, 0, 100), "old": at(1, 1, 0, 5)}
 		g := OpenGuard(t.TempDir(), func(_ context.Context, master, _ string) (Position, error) { return masters[master], nil })
 		for _, master := range []string{"healthy", "old", "healthy", "old", "healthy", "healthy", "healthy", "healthy"} {

@@ -7,10 +7,10 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/apis/clusterlock"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // silentServer is a network that drops the requests for one host.
@@ -27,7 +27,7 @@ func (s silentServer) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestSilentServerDoesNotOutlastTheLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		a := &apiServers{client: &http.Client{Transport: silentServer("m1")}, servers: []*url.URL{{Scheme: "https", Host: "m1"}, {Scheme: "https", Host: "m2"}}}
 		ctx, cancel := context.WithTimeout(t.Context(), clusterlock.Duration/3)
 		defer cancel()

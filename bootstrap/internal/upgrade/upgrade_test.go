@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/upgrade/agent"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const (
@@ -26,7 +26,7 @@ var (
 
 func scenario(t *testing.T, name string, play func(*model)) {
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { play(newModel(t, "m1", "m2", "m3", "n1", "n2")) })
+		bubbletest.Run(t, func(t *testing.T) { play(newModel(t, "m1", "m2", "m3", "n1", "n2")) })
 	})
 }
 

@@ -15,10 +15,11 @@ import (
 
 	"github.com/xebec-io/xebec/controllers/reconcile"
 	"github.com/xebec-io/xebec/internal/kube/informer"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestOnlyAdditionsAreBatched(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		factory, web := informers.NewSharedInformerFactory(nil, 0), map[string]string{"app": "web"}
 		services := informer.IndexServices(factory)
 		factory.Core().V1().Services().Informer().GetStore().Add(&corev1.Service{Spec: corev1.ServiceSpec{Selector: web}})

@@ -6,7 +6,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,6 +13,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // hangingServer sends some parts of a snapshot, slowly, and responds to nothing else.
@@ -66,7 +67,7 @@ func hangingSource(t *testing.T) *Remote {
 }
 
 func TestSlowDownloadContinuesAndStalledOneEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r, began := hangingSource(t), time.Now()
 		err := r.Snapshot(t.Context(), nil)
 		if want := slowParts*partTime + stallTimeout; err == nil || !strings.Contains(err.Error(), "stalled") || time.Since(began) != want {
@@ -84,7 +85,7 @@ func TestCallsToHangingSourceEnd(t *testing.T) {
 		"compact revision": func(ctx context.Context, r *Remote) error { _, err := r.CompactRevision(ctx); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				r, began := hangingSource(t), time.Now()
 				if err := call(t.Context(), r); err == nil || time.Since(began) > 2*callTimeout+time.Second { // two attempts
 					t.Errorf("after %v: %v", time.Since(began), err)

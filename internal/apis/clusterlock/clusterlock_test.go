@@ -7,17 +7,17 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestHold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		k := apitest.Start(t)
 		lock := Lock{
 			Take:    func(ctx context.Context, holder string) (*Rival, error) { return Take(ctx, k, holder) },

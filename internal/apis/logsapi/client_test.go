@@ -8,10 +8,11 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"k8s.io/client-go/rest"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // script answers requests in turn, and repeats its last response. Status 0 is none at all.
@@ -45,7 +46,7 @@ func TestFailures(t *testing.T) {
 		"disabled":                    {script{{404, ""}}, "", ErrDisabled},
 		"cut off":                     {script{{200, line}}, "a", errors.New("the logs add-on closed the connection")},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			client, err := New(&rest.Config{Host: "http://127.0.0.1", Transport: &c.script})
 			if err != nil {
 				t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/datadriven"
@@ -14,11 +13,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
 
 func TestTranscript(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { datadriven.RunTest(t, "testdata/rotate.txt", newCluster(t).command) })
+	bubbletest.Run(t, func(t *testing.T) { datadriven.RunTest(t, "testdata/rotate.txt", newCluster(t).command) })
 }
 
 // command runs one of these:
@@ -62,7 +62,7 @@ func (c *cluster) command(t *testing.T, d *datadriven.TestData) string {
 }
 
 func TestRunConvergesAfterAnyFailedCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
 		for _, tc := range []struct {
 			subject      Subject

@@ -3,12 +3,13 @@ package election
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 type exited string
@@ -17,7 +18,7 @@ func (e exited) Exited(_ context.Context, identity string) bool { return identit
 
 func TestOnlyAnExitedLeaderIsReplacedEarly(t *testing.T) {
 	for known, want := range map[exited][2]time.Duration{"old": {0, 5 * time.Second}, "another": {15 * time.Second, 20 * time.Second}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			api := fake.NewClientset(&coordinationv1.Lease{
 				ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "test"},
 				Spec:       coordinationv1.LeaseSpec{HolderIdentity: new("old"), LeaseDurationSeconds: new(int32(15)), RenewTime: new(metav1.NowMicro())},

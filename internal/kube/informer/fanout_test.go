@@ -14,11 +14,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 	framework "k8s.io/client-go/tools/cache/testing"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // Handlers join while the cache changes. Each must see an unbroken history that ends with its content.
 func TestLateHandlersSeeEachChangeOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		source := framework.NewFakeControllerSource()
 		i := newFanOut(cache.NewSharedIndexInformer(source, &corev1.Pod{}, 0, nil))
 		var running sync.WaitGroup

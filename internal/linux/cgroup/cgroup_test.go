@@ -5,9 +5,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestRemove(t *testing.T) {
@@ -62,7 +63,7 @@ func TestRootIsNeverRemoved(t *testing.T) {
 }
 
 func TestWhileBusy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		results := []error{unix.EBUSY, &os.PathError{Err: unix.EBUSY}, unix.EPERM}
 		if err := whileBusy(func() (err error) { err, results = results[0], results[1:]; return err }); err != unix.EPERM {
 			t.Errorf("got %v", err)

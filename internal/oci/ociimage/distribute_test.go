@@ -7,11 +7,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestDistributeServesTheNodesThatWork(t *testing.T) {
@@ -33,7 +34,7 @@ func TestDistributeServesTheNodesThatWork(t *testing.T) {
 			return []string{"app:1"}, nil
 		}
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var out strings.Builder
 		err := Distribute(t.Context(), "-", strings.NewReader(archive), []Destination{
 			{"broken", func(context.Context, io.Reader) ([]string, error) { return nil, errors.New("disk full") }},

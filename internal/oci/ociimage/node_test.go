@@ -6,12 +6,13 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/opencontainers/go-digest"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // proxied is an API server that passes each request to one node.
@@ -35,7 +36,7 @@ func TestListShowsTheNodesThatWork(t *testing.T) {
 			fmt.Fprintf(w, `[{"name": %q, "digest": %q, "size": 1048576}]`, name, digest.FromString(content))
 		}
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var out strings.Builder
 		err := List(t.Context(), []Node{
 			node("hung", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }),

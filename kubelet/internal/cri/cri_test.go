@@ -3,13 +3,14 @@ package cri
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	runtimev1 "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestHungRuntimeTimesOut(t *testing.T) {
@@ -25,7 +26,7 @@ func TestHungRuntimeTimesOut(t *testing.T) {
 		&runtimev1.RunPodSandboxRequest{}:             4 * time.Minute,
 		&runtimev1.PullImageRequest{}:                 6 * time.Hour,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			start := time.Now()
 			err := intercept(t.Context(), "/service/Call", request, nil, nil, hang)
 			if took := time.Since(start); took != want || status.Code(err) != codes.Unavailable {

@@ -18,6 +18,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	api "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const dongle = "example.com/dongle"
@@ -82,7 +84,7 @@ func TestFailingPlugin(t *testing.T) {
 			"context deadline exceeded": func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 		} {
 			t.Run(method+" "+cause, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubbletest.Run(t, func(t *testing.T) {
 					p := &faultyPlugin{broken: method, fail: fail}
 					m, began := start(t, t.TempDir(), p), time.Now()
 					assigns(t, m, "first", "", method+": "+cause)
@@ -104,7 +106,7 @@ func TestFailingPlugin(t *testing.T) {
 }
 
 func TestHungPluginBlocksOnlyItsCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		m := start(t, t.TempDir(), &faultyPlugin{broken: "Allocate", fail: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }})
 		go assigns(t, m, "first", "", "deadline exceeded")
 		synctest.Wait()

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,6 +20,7 @@ import (
 	api "k8s.io/kubelet/pkg/apis/dra/v1"
 
 	"github.com/xebec-io/xebec/apiserver/apitest"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // faultyDriver prepares one claim. Its calls take effect, and then fail as fault says.
@@ -70,7 +70,7 @@ type node struct {
 }
 
 func simulate(t *testing.T, test func(*node)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		k := apitest.Start(t)
 		claims := k.ResourceV1().ResourceClaims("default")
 		claim, err := claims.Create(t.Context(), &resourcev1.ResourceClaim{ObjectMeta: metav1.ObjectMeta{Name: "shared"}, Spec: resourcev1.ResourceClaimSpec{

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,6 +15,7 @@ import (
 	summary "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"github.com/xebec-io/xebec/internal/linux/cgroup"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/kubelet/internal/podtest"
 	"github.com/xebec-io/xebec/kubelet/internal/stats"
 )
@@ -102,7 +102,7 @@ func TestOverLimit(t *testing.T) {
 
 // The disk has 100 bytes and a threshold of 20. Unused images take 15, and three pods the rest.
 func TestDiskPressure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var (
 			mu      sync.Mutex
 			images  = int64(15)

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/kubelet/internal/stats"
 )
 
@@ -68,7 +68,7 @@ func (r *fakeRuntime) fileSystem(context.Context) (stats.FileSystem, error) {
 }
 
 func TestCollection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := &fakeRuntime{images: []string{"a-recent", "broken", "imported", "named", "running", "stale"}, used: []string{"a-recent", "running"}}
 		c := &Collector{Config: Config{
 			HighPercent: 85, LowPercent: 80, Runtime: r, Images: r, FileSystem: r.fileSystem,

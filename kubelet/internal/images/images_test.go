@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,6 +21,7 @@ import (
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/kubelet/internal/pullsecret"
 )
 
@@ -203,7 +203,7 @@ func TestClusterCredentials(t *testing.T) {
 }
 
 func TestParallelPullsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r, config := setUp(t)
 		r.afterPull = func() error { time.Sleep(time.Minute); return nil }
 		p, start := New(config), time.Now()

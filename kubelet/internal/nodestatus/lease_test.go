@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,11 +12,13 @@ import (
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestLeaseIsRenewedAfterFailure(t *testing.T) {
 	for _, verb := range []string{"create", "update"} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			client := fake.NewSimpleClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}})
 			var failed atomic.Bool
 			client.PrependReactor(verb, "leases", func(clienttesting.Action) (bool, apiruntime.Object, error) {

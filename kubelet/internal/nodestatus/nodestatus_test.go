@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/kubelet/internal/podtest"
 )
 
@@ -24,7 +24,7 @@ func TestAllocatable(t *testing.T) {
 }
 
 func TestDeletedNodeRegistersAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		client := fake.NewSimpleClientset()
 		n := New(Config{
 			Client: client, Name: "n1", Addresses: ips("10.0.0.1"), Labels: map[string]string{"disk": "ssd"}, Changed: func(_, _ *corev1.Node) {}, Logger: slog.New(slog.DiscardHandler),

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
@@ -20,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/linux/mount"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/csitest"
 	"github.com/xebec-io/xebec/internal/testing/waittest"
 )
@@ -220,7 +220,7 @@ func TestHungVolumeDelaysNoOther(t *testing.T) {
 }
 
 func TestCallThatIgnoresItsDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		m := &Manager{cfg: Config{CallTimeout: time.Minute}}
 		release, calls := make(chan struct{}), 0
 		access := func() error {

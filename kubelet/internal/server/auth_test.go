@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -20,6 +19,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // fixture is a guard whose API server takes the token "valid USER", and lets the user VERB-SUBRESOURCE
@@ -101,7 +102,7 @@ func TestAccess(t *testing.T) {
 }
 
 func TestReviewsAreCachedAndExpire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		f := newFixture()
 		f.expect(t, "GET /metrics", "valid get-metrics", 200)
 		f.down = true
@@ -115,7 +116,7 @@ func TestReviewsAreCachedAndExpire(t *testing.T) {
 }
 
 func TestReviewsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		f := newFixture()
 		for i := range limits.Burst {
 			f.expect(t, "GET /metrics", fmt.Sprint("forged", i), 401)

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	authv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 // counter issues the tokens 1, 2 and so on, each valid for an hour.
@@ -30,7 +31,7 @@ func (c *counter) CreateToken(context.Context, string, *authv1.TokenRequest, met
 }
 
 func TestExpiredTokenIsNotReturned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var cache Cache
 		var issuer counter
 		for i, step := range []struct {

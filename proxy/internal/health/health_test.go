@@ -5,14 +5,15 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestChecksFollowTheRules(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s, web := New(":10256"), cache.NewObjectName("a", "web")
 		expect := func(when string, name cache.ObjectName, status int, text string) {
 			t.Helper()

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func open(t *testing.T, s *Store[string], user string) string {
@@ -30,7 +32,7 @@ func stream(s *Store[string], secret string) error {
 }
 
 func TestExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s := &Store[string]{}
 		start, idle, busy := time.Now(), open(t, s, "a"), open(t, s, "b")
 		ended := make(chan error)
@@ -49,7 +51,7 @@ func TestExpiry(t *testing.T) {
 }
 
 func TestBounds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s := &Store[string]{}
 		defer s.EndAll()
 		other, oldest := open(t, s, "other"), open(t, s, "a")
@@ -78,7 +80,7 @@ func TestBounds(t *testing.T) {
 }
 
 func TestLinks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		s := &Store[string]{}
 		var codes []string
 		for range maxLinks + 1 {

@@ -30,6 +30,7 @@ import (
 
 	"github.com/xebec-io/xebec/addons/ingress/internal/translate"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 const (
@@ -66,7 +67,7 @@ type placedOrder struct {
 }
 
 func inWorld(t *testing.T, test func(*world)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		w := &world{
 			T: t, api: fake.NewSimpleClientset(), events: record.NewFakeRecorder(1e4), pointsTo: map[string]string{}, authorized: map[string]string{},
 			failures: map[string]*rate.Limiter{}, bucket: rate.NewLimiter(rate.Every(36*time.Second), 300), listener: bufconn.Listen(1 << 14),

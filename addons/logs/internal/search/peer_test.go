@@ -6,10 +6,11 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 func TestMemoryForANodesMessagesIsBounded(t *testing.T) {
@@ -43,7 +44,7 @@ func (trickle) Read(p []byte) (int, error) {
 }
 
 func TestANodeThatTricklesIsGivenUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		if _, err := io.ReadAll(io.LimitReader(&watchedReader{Reader: trickle{}, watchdog: time.NewTimer(time.Hour)}, 100)); !errors.Is(err, errSlow) {
 			t.Errorf("got %v", err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
 
@@ -85,7 +86,7 @@ func TestCopyKeepsEverything(t *testing.T) {
 }
 
 func TestCopyOfChangingDirectoryIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		p := open(t, t.TempDir())
 		source := create(t, p, "source", Record{Kind: Directory})
 		result := make(chan error)

@@ -5,8 +5,9 @@ import (
 	"net/http"
 	"net/url"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 )
 
 type hung struct{}
@@ -17,7 +18,7 @@ func (hung) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestCallToAHungDriverEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		start := time.Now()
 		_, err := (&Client{hung{}, &url.URL{}}).Do(t.Context(), Send, Request{Volume: Volume{Handle: "v@node"}}, nil)
 		if !errors.Is(err, ErrUnreachable) || time.Since(start) != probeInterval+probeTimeout {

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/configfile"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 )
@@ -41,7 +41,7 @@ func onEmptyHost(t *testing.T, test func(*rig)) {
 	}
 	// The first call sets up signal handling, which must happen outside the bubble.
 	(&rig{T: t}).fails(Serve(t.Context(), nil, strings.NewReader("help\n"), io.Discard), "expects its request on standard input")
-	synctest.Test(t, func(t *testing.T) { test(&rig{T: t}) })
+	bubbletest.Run(t, func(t *testing.T) { test(&rig{T: t}) })
 }
 
 func (r *rig) must(errs ...error) {

@@ -9,7 +9,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -22,6 +21,7 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/clusterapi"
 	"github.com/xebec-io/xebec/internal/apis/clusterlock"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
 
@@ -41,7 +41,7 @@ func reply(code int, body string) http.HandlerFunc {
 }
 
 func TestClusterActionsReportAnyFailedCallAndCanBeRepeated(t *testing.T) {
-	synctest.Test(t, testClusterActions) // Each FinalizeCluster waits for some seconds.
+	bubbletest.Run(t, testClusterActions) // Each FinalizeCluster waits for some seconds.
 }
 
 func testClusterActions(t *testing.T) {

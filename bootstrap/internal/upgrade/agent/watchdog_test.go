@@ -8,10 +8,10 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/xebec-io/xebec/internal/disk"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
 
@@ -108,7 +108,7 @@ func (r *faultyRig) ends(result Phase, want build, message string) {
 }
 
 func TestSwitchEndsOnOneProgramAfterAnyFailureOrInterruption(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newFaultyRig(t)
 		for _, r.interrupts = range []bool{false, true} {
 			for range r.faults.Each(t) {
@@ -129,7 +129,7 @@ func TestSwitchEndsOnOneProgramAfterAnyFailureOrInterruption(t *testing.T) {
 }
 
 func TestUndoContinuesAfterAnyInterruption(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newFaultyRig(t)
 		r.interrupts, r.health = true, func(name string) error { return map[string]error{"m2": ErrExited}[name] }
 		for range r.faults.Each(t) {
@@ -142,7 +142,7 @@ func TestUndoContinuesAfterAnyInterruption(t *testing.T) {
 }
 
 func TestServiceThatNeverListens(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newFaultyRig(t)
 		r.agent.machine, r.restartErr = r.rig, errors.New("it has not started")
 		force := func(health map[string]error) {

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -19,11 +18,12 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/client"
 	"github.com/xebec-io/xebec/internal/apis/historyapi"
+	"github.com/xebec-io/xebec/internal/testing/bubbletest"
 	"github.com/xebec-io/xebec/internal/testing/calltest"
 )
 
 func TestCommands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		server, ctx := apitest.Start(t), t.Context()
 		kubeconfig := calltest.Kubeconfig(t, server.Handler())
 		must := func(_ any, err error) {
