@@ -29,8 +29,11 @@ func Retry(t testing.TB, check func(context.Context) error) {
 		if last == nil || ctx.Err() == nil { // A call that the limit cut off says nothing new.
 			last = err
 		}
-		// A short wait ends promptly, and a long one or an expensive check takes little CPU.
-		pause := min(max(time.Millisecond, time.Since(start)/20, 4*time.Since(called)), 100*time.Millisecond)
+		// A short wait ends promptly, and a long one takes little CPU. A check that starts the program
+		// takes some 200 ms of it, and must leave the larger part to what the test waits for.
+		took := time.Since(called)
+		pause := min(max(time.Millisecond, time.Since(start)/20, 4*took), 100*time.Millisecond)
+		pause = max(pause, min(2*took, time.Second))
 		if !wait.For(ctx, pause) {
 			t.Fatalf("timed out after %v: %v", Limit, last)
 		}
