@@ -1,7 +1,6 @@
 package churn
 
 import (
-	"os/exec"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/linux/machine"
 	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
@@ -33,11 +33,7 @@ func start(t *testing.T) *node {
 	n.Kubectl("create", "configmap", "source", "--from-literal=key=value")
 	n.Kubectl("create", "secret", "generic", "source", "--from-literal=key=value")
 
-	app := ociimage.Image{Names: []string{appImage}, Program: filepath.Join(t.TempDir(), "app"), Path: "/app"}
-	t.Setenv("CGO_ENABLED", "0")
-	if out, err := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", app.Program, "../node/app").CombinedOutput(); err != nil {
-		t.Fatalf("build the app: %v\n%s", err, out)
-	}
+	app := ociimage.Image{Names: []string{appImage}, Program: buildtest.Program(t, ".", "app", "../node/app"), Path: "/app"}
 	n.must(ociimage.Install(t.Context(), n.data("containerd/containerd.sock"), app))
 	return n
 }

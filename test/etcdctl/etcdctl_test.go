@@ -20,6 +20,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -54,9 +55,8 @@ func build(t *testing.T) string {
 		t.Fatal(err)
 	}
 	for tool, module := range map[string]string{"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"} {
-		out, err := exec.Command("go", "build", "-C", "peer", "-o", filepath.Join(dir, tool), "go.etcd.io/etcd/"+module+"/v3").CombinedOutput()
-		if err != nil {
-			t.Fatalf("build %s: %v\n%s", tool, err, out)
+		if err := buildtest.Build("peer", filepath.Join(dir, tool), "go.etcd.io/etcd/"+module+"/v3"); err != nil {
+			t.Fatal(err)
 		}
 	}
 	return dir

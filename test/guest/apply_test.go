@@ -13,17 +13,14 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 )
 
 // This machine is the workstation. The upgrade's watchdog runs as a unit of systemd only here.
 func TestApplyAndUpgrade(t *testing.T) {
 	xebec := filepath.Join(filepath.Dir(*debFile), "amd64", "xebec")
 	build := func(pkg, ldflags string) string {
-		path := filepath.Join(t.TempDir(), "xebec")
-		if out, err := exec.Command("go", "build", "-tags=bundle", "-ldflags=-s -w "+ldflags, "-o", path, pkg).CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v\n%s", pkg, err, out)
-		}
-		return path
+		return buildtest.Program(t, ".", "xebec", "-tags=bundle", "-ldflags=-s -w "+ldflags, pkg)
 	}
 	next := build("../../cmd/xebec", "-X github.com/xebec-io/xebec/internal/release.Version="+nextVersion)
 	broken := build("../upgrade/testdata/broken", "-X main.fault=exit -X main.working="+xebec)

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -27,6 +26,7 @@ import (
 	"github.com/xebec-io/xebec/internal/linux/mount"
 	"github.com/xebec-io/xebec/internal/oci/containerd"
 	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/kubelet"
 	"github.com/xebec-io/xebec/network"
 	"github.com/xebec-io/xebec/proxy"
@@ -74,11 +74,8 @@ func newMachine(t testing.TB, cniConfDir string) *machine {
 	}
 	m := &machine{dir: dir, log: slog.New(slog.NewTextHandler(logWriter{t}, nil))}
 	app := filepath.Join(dir, "app")
-	// With the flags of the runtime's build, the standard library is compiled already.
-	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", app, "./app")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the app: %v\n%s", err, out)
+	if err := buildtest.Build(".", app, "./app"); err != nil {
+		t.Fatal(err)
 	}
 
 	const pause = "xebec.test/pause:1"

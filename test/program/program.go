@@ -3,9 +3,9 @@ package program
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
+
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 )
 
 // Variable names the program that is tested. `make test` sets it to what it has built.
@@ -22,11 +22,5 @@ func Xebec(t testing.TB) string {
 		}
 		return path
 	}
-	path := filepath.Join(t.TempDir(), "xebec")
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", path, "github.com/xebec-io/xebec/cmd/xebec")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // static: it is its own container image
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build xebec: %v\n%s", err, out)
-	}
-	return path
+	return buildtest.Program(t, ".", "xebec", "github.com/xebec-io/xebec/cmd/xebec")
 }

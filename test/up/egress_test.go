@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/testing/registrytest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
@@ -39,8 +40,7 @@ func TestEgress(t *testing.T) {
 	}}
 	c.must(err)
 	defer os.RemoveAll(dir)
-	fetch := filepath.Join(dir, "fetch")
-	c.shell("CGO_ENABLED=0 go build -buildvcs=false -o " + fetch + " ./testdata/fetch")
+	fetch := buildtest.Program(t, ".", "fetch", "./testdata/fetch")
 	registry := registrytest.New(t, ociimage.Image{Names: []string{"example.com/fetch:v1"}, Program: fetch, Path: "/fetch"})
 
 	namespacetest.Enter(t)

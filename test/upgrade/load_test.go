@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -26,6 +25,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/internal/testing/namespacetest"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/test/internal/uptest"
@@ -102,13 +102,7 @@ func (c *cluster) eventually(what string, check func(context.Context) error) {
 // build builds a package of this checkout.
 func (c *cluster) build(pkg, ldflags string) string {
 	c.Helper()
-	path := filepath.Join(c.TempDir(), "xebec")
-	cmd := exec.Command("go", "build", "-ldflags=-s -w "+ldflags, "-o", path, pkg)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		c.Fatalf("build %s: %v\n%s", pkg, err, out)
-	}
-	return path
+	return buildtest.Program(c, ".", "xebec", "-ldflags=-s -w "+ldflags, pkg)
 }
 
 func (c *cluster) buildID(program string) string {

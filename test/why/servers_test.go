@@ -4,12 +4,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
-	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 
 	"github.com/vishvananda/netns"
@@ -17,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/oci/ociimage"
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/internal/testing/registrytest"
 	"github.com/xebec-io/xebec/test/internal/whytest"
 )
@@ -46,12 +44,7 @@ func (c *cluster) serverOn(name, address string, handler http.Handler) *httptest
 // serveImages gives each node an open registry with the application, and one that asks for a
 // password.
 func (c *cluster) serveImages() {
-	program := filepath.Join(c.TempDir(), "app")
-	build := exec.Command("go", "build", "-o", program, "../node/app")
-	build.Env = append(build.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		c.must(errors.Join(err, errors.New(string(out))))
-	}
+	program := buildtest.Program(c.TB, ".", "app", "../node/app")
 	open := registrytest.New(c.TB, ociimage.Image{Names: []string{whytest.Image}, Program: program, Path: "/app"})
 	private := registrytest.New(c.TB, ociimage.Image{Names: []string{whytest.PrivateRegistry + "/private:1"}, Program: program, Path: "/app"})
 	private.User, private.Password = "user", "password"

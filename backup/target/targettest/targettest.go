@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 )
 
 // Bucket runs a small S3 server until the test ends, and returns the place in it for target.Open.
@@ -19,10 +21,7 @@ func Bucket(t *testing.T) string {
 	if err != nil {
 		t.Fatalf("find the server's module: %v", err)
 	}
-	program := filepath.Join(t.TempDir(), "s3")
-	if out, err := exec.Command("go", "build", "-C", filepath.Join(strings.TrimSpace(string(here)), "peer"), "-o", program, "github.com/johannesboyne/gofakes3/cmd/gofakes3").CombinedOutput(); err != nil {
-		t.Fatalf("build the server: %v\n%s", err, out)
-	}
+	program := buildtest.Program(t, filepath.Join(strings.TrimSpace(string(here)), "peer"), "s3", "github.com/johannesboyne/gofakes3/cmd/gofakes3")
 	server := exec.Command(program, "-backend", "memory", "-host", "127.0.0.1:0", "-initialbucket", "backups")
 	log, err := server.StderrPipe()
 	if err != nil {

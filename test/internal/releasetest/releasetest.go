@@ -6,8 +6,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
+
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 )
 
 // The releases to stay compatible with. Both report v0.1.0.
@@ -37,7 +38,9 @@ func Source(t testing.TB, commit string) string {
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		run(t, "tar", "-x", "-f", archive, "-C", dir)
+		if out, err := exec.Command("tar", "-x", "-f", archive, "-C", dir).CombinedOutput(); err != nil {
+			t.Fatalf("unpack the commit %s: %v\n%s", commit, err, out)
+		}
 	})
 }
 
@@ -45,7 +48,9 @@ func Source(t testing.TB, commit string) string {
 func Program(t testing.TB, commit string) string {
 	t.Helper()
 	return cached(t, commit, "xebec", func(path string) {
-		run(t, "env", "CGO_ENABLED=0", "go", "build", "-C", Source(t, commit), "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", path, "./cmd/xebec")
+		if err := buildtest.Build(Source(t, commit), path, "./cmd/xebec"); err != nil {
+			t.Fatal(err)
+		}
 	})
 }
 
@@ -81,11 +86,4 @@ func cached(t testing.TB, commit, name string, create func(path string)) string 
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
-}
-
-func run(t testing.TB, program string, args ...string) {
-	t.Helper()
-	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %s: %v\n%s", program, strings.Join(args, " "), err, out)
-	}
 }

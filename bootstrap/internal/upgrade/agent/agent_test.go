@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/phase"
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -58,9 +59,8 @@ var buildProgram = sync.OnceValues(func() ([]byte, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w -buildid="+marker, "-o", dir, "./testdata/program")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%w: %s", err, out)
+	if err := buildtest.Build(".", dir, "-ldflags=-s -w -buildid="+marker, "./testdata/program"); err != nil {
+		return nil, err
 	}
 	return os.ReadFile(filepath.Join(dir, "program"))
 })

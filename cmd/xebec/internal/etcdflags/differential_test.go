@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"github.com/xebec-io/xebec/internal/testing/buildtest"
 	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/internal/wait"
 	"github.com/xebec-io/xebec/test/program"
@@ -36,10 +37,7 @@ var otherDefaults = []string{"snapshot-count", "max-snapshots", "peer-skip-clien
 // TestLikeEtcd compares Xebec with etcd's own parser on generated spellings of every setting, and
 // then starts both programs with some of them.
 func TestLikeEtcd(t *testing.T) {
-	etcd := filepath.Join(t.TempDir(), "etcdconfig")
-	if out, err := exec.Command("go", "build", "-C", peerModule, "-o", etcd, "./etcdconfig").CombinedOutput(); err != nil {
-		t.Fatalf("build etcdconfig: %v\n%s", err, out)
-	}
+	etcd := buildtest.Program(t, peerModule, "etcdconfig", "./etcdconfig")
 	var etcdFlags []etcdFlag
 	out, err := exec.Command(etcd, "flags").Output()
 	if err := errors.Join(err, json.Unmarshal(out, &etcdFlags)); err != nil {
