@@ -23,7 +23,7 @@ func TestGoalsHaveRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range regexp.MustCompile(`row\{"(.*?)"`).FindAllSubmatch(nodeBenchmark, -1) {
+	for _, name := range regexp.MustCompile(`"(node: .*?)"`).FindAllSubmatch(nodeBenchmark, -1) {
 		titles[string(name[1])]++
 	}
 	for _, g := range goals {

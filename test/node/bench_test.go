@@ -80,11 +80,11 @@ func BenchmarkNode(b *testing.B) {
 			}
 		}
 	}
-	with := ""
+	one, hundred := "node: start a pod", "node: start 100 pods"
 	if *crunDir != "" {
-		with = ", crun against runc"
+		one, hundred = "node: start a pod, crun against runc", "node: start 100 pods, crun against runc"
 	}
-	measure(s.startPods(1, 1), row{"node: start a pod" + with, s.startPods(9, 1)}, row{"node: start 100 pods" + with, s.startPods(1, 100)})
+	measure(s.startPods(1, 1), row{one, s.startPods(9, 1)}, row{hundred, s.startPods(1, 100)})
 	measure(s.addServices(1), row{"node: a new Service among few", s.addServices(9)})
 	if many := (row{"node: a new Service among 10k", s.addServices(9)}); wanted.MatchString(many.name) {
 		s.fillServices(10_000)
