@@ -52,13 +52,13 @@ down: ## delete that cluster and all its data; takes DOWN_FLAGS
 	$(SUDO) bin/xebec down $(DOWN_FLAGS)
 
 # Tests of real clusters and networks mostly wait. So they start first, and more packages run than there are cores.
-ALL_PACKAGES = ./test/... ./network ./etcd ./etcd/rpc ./addons/metrics/... ./...
+ALL_PACKAGES = ./test/hosts ./test/volumes ./test/... ./network ./etcd ./etcd/rpc ./addons/metrics/... ./...
 JOBS     ?= $(shell expr $$(nproc) + 2)
-TEST_ARGS = -toolexec 'env GOGC=400' -vet=off -ldflags='-s -w' -timeout 30m -p $(JOBS) $(TEST_FLAGS) $(or $(PACKAGES),$(ALL_PACKAGES))
+TEST_ARGS = -toolexec 'env GOGC=400' -vet=off -ldflags='-s -w' -timeout 30m -p $(JOBS) $(if $(LONG),,-short) $(TEST_FLAGS) $(or $(PACKAGES),$(ALL_PACKAGES))
 # The race detector needs cgo, with which Pebble would take a zstd in C instead of the program's.
 RACE_ARGS = -race -tags pebblegozstd
 
-test: ## all but the long tests; those with containers need root; takes RACE=1, PACKAGES and TEST_FLAGS
+test: ## all but the long tests; those with containers need root; takes RACE=1, LONG=1, PACKAGES and TEST_FLAGS
 test: build bin/testrun
 	@$(if $(RACE),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0) bin/testrun test $(if $(RACE),$(RACE_ARGS)) $(TEST_ARGS)
 

@@ -5,8 +5,8 @@ SUITE = $(BIN)/testrun test -vet=off -count=1 -v -timeout 1h
 SUITE_OPTIONS = RUN FOCUS SOAK FUZZ HANG KILLS GUEST_FLAGS SCHEDULER_FLAGS TEST_FLAGS PACKAGES
 NEW_SEED = $(or $(SEED),$(shell date +%s))
 
-test-quick: ## make test with the race detector, and without cached results (root)
-	$(MAKE) test RACE=1 TEST_FLAGS=-count=1
+test-all: ## make test with its long tests and the race detector, and without cached results (root)
+	$(MAKE) test LONG=1 RACE=1 TEST_FLAGS=-count=1
 
 test-compat: ## the data of every release opens in this program (root)
 	$(SUITE) ./test/compat -compat.all
@@ -108,6 +108,7 @@ test-logs: ## log search against grep: 90 s at 20,000 lines a second, with rotat
 PROMETHEUS ?= prometheus
 test-metrics: ## history and alerts in a real cluster and beside a stock Prometheus; takes PROMETHEUS=path (root, prometheus, promtool, prometheus-alertmanager)
 	XEBEC_PROMETHEUS='$(PROMETHEUS)' $(SUITE) ./addons/metrics ./test/metrics -p 1 -timeout 30m -run 'Stock|Addon'
+	$(SUITE) ./addons/metrics/internal/promapi -run TestPromQL
 
 test-churn: ## 30 minutes of pod churn on a node whose processes are killed at random; nothing may leak (root)
 	$(SUITE) ./test/churn -churn.time=30m -churn.kills=10s -churn.rounds=15 -churn.seed=$(NEW_SEED)
@@ -179,7 +180,8 @@ test-fuzz: ## every fuzzer for a minute; takes FUZZ=10m, and RUN=regexp for "pac
 		done; exit $${status:?no fuzzer matches RUN}; }
 
 # Other names for the above.
-.PHONY: sim sim-membership mutants fuzz soak
+.PHONY: test-quick sim sim-membership mutants fuzz soak
+test-quick: test-all
 sim sim-membership mutants fuzz: %: test-%
 fuzz: FUZZ ?= 1h
 soak: test-sim-soak test-faults test-stalls test-backup test-controllers test-authz test-corruption

@@ -23,6 +23,7 @@ import (
 
 	"github.com/xebec-io/xebec/internal/apis/manifestapi"
 	"github.com/xebec-io/xebec/internal/testing/charttest"
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 )
 
@@ -40,6 +41,7 @@ func (s *site) put(name, text string) {
 
 // A master without any node applies the cluster file's manifests and charts, and its own folder.
 func TestManifestsWithoutNodes(t *testing.T) {
+	longtest.Mark(t)
 	s := newSite(t, 1)
 	h := s.Hosts[0]
 	h.Run("mkdir -p /etc/xebec/manifests.d; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: from-folder}}' >/etc/xebec/manifests.d/a.yaml")

@@ -2,8 +2,8 @@
 //
 // They are taken from the repository's history, so nothing here has to be regenerated and no
 // certificate in a fixture can expire. `make check` runs the tests with the build tag compat, which
-// compare the exported Go API and the metric names. `make test` runs the others, which have the
-// released program write data and the current one read it. Commands and flags are compared in
+// compare the exported Go API and the metric names. `make test-compat` runs the others, which have
+// the released program write data and the current one read it. Commands and flags are compared in
 // cmd/xebec, because only that package can list the hidden ones.
 package compat
 
@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 	"github.com/xebec-io/xebec/test/internal/releasetest"
 )
 
@@ -21,6 +22,7 @@ var all = flag.Bool("compat.all", false, "open the data of every release, not on
 // releases returns those whose data is tested. An old one has other versions of its dependencies, so
 // that its first build takes as long as that of the current program.
 func releases(t *testing.T) []string {
+	longtest.Mark(t)
 	if *all {
 		return releasetest.All
 	}

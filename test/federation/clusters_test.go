@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 	"github.com/xebec-io/xebec/test/internal/fedtest"
 )
 
@@ -61,6 +62,7 @@ spec:
 // A Deployment that is divided among three real clusters answers from all. When one is cut off, its
 // replica runs elsewhere, and returns with it.
 func TestRealClusters(t *testing.T) {
+	longtest.Mark(t)
 	f := fedtest.Start(t, 3)
 	hub := f.Clusters[0]
 	hub.Run("xebec kubectl create namespace shop && xebec kubectl label namespace shop federation.xebec.io/federated=true")

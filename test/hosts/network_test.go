@@ -8,6 +8,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 )
 
@@ -65,6 +66,7 @@ END`)
 // The steps of docs/use/networking.md turn an IPv4 cluster into a dual-stack one. The second host has no
 // IPv6 address.
 func TestAddingIPv6(t *testing.T) {
+	longtest.Mark(t)
 	s := hosttest.NewSiteWith(t, true)
 	first, second := s.AddHost(), s.AddHost()
 	second.Run("ip -6 address flush dev eth0 scope global")

@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/xebec-io/xebec/bootstrap"
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 	"github.com/xebec-io/xebec/test/internal/hosttest"
 )
 
 var repairAll = flag.Bool("hosts.repair", false, "TestSettingsAndRepair also has the cases that wait for a service to fail")
 
 func TestSettingsAndRepair(t *testing.T) {
+	longtest.Mark(t)
 	s := hosttest.NewSite(t)
 	master, worker := s.AddHost(), s.AddHost()
 	const in = "set -e; cd /var/lib/xebec; "

@@ -24,6 +24,7 @@ import (
 
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/release"
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
@@ -128,6 +129,7 @@ func testLine(i int) string {
 // A container writes 20,000 lines a second, while its log is rotated and the add-on is killed. Its
 // pod is deleted before the add-on has read the end.
 func TestSearchEqualsGrep(t *testing.T) {
+	longtest.Mark(t)
 	c, dir := start(t), t.TempDir()
 	pipe := c.startWriter(dir)
 	written, err := os.Create(filepath.Join(dir, "written"))

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
@@ -62,8 +63,8 @@ func TestVolumes(t *testing.T) {
 	c := start(t)
 	stop := c.watchBindings()
 	t.Run("static", func(t *testing.T) { c.in(t).testStaticVolume() })
-	t.Run("postgres", func(t *testing.T) { c.in(t).testPostgres() })
-	t.Run("kills", func(t *testing.T) { c.in(t).testKills() })
+	t.Run("postgres", func(t *testing.T) { longtest.Mark(t); c.in(t).testPostgres() })
+	t.Run("kills", func(t *testing.T) { longtest.Mark(t); c.in(t).testKills() })
 	stop() // An undo binds a volume to a second claim.
 	t.Run("undo", func(t *testing.T) { c.in(t).testUndo() })
 }

@@ -23,10 +23,12 @@ import (
 	"github.com/xebec-io/xebec/addons/metrics/internal/history"
 	. "github.com/xebec-io/xebec/addons/metrics/internal/historytest"
 	"github.com/xebec-io/xebec/addons/metrics/internal/query"
+	"github.com/xebec-io/xebec/internal/testing/longtest"
 )
 
 // TestPromQL runs Prometheus' own test files on the history, with every query sent over HTTP.
 func TestPromQL(t *testing.T) {
+	longtest.Mark(t)
 	e := &httpEngine{}
 	e.server = serve(t, storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return e.db.Querier(mint, maxt) }), Settings(t, "experimentalPromQL", "true").Query)
 	promqltest.RunBuiltinTestsWithStorage(withoutStartTimestamps{t}, e, func(t testing.TB) storage.Storage {
