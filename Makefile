@@ -73,9 +73,9 @@ check: build $(WEB)/node_modules
 	$(GO) tool staticcheck -tags $(TAGS) ./...
 	lint=$$($(GO) tool -n staticcheck) && cd deploy/package && $(GO) vet ./... && "$$lint" ./... && $(GO) test ./...
 	$(GO) build -tags client -o /dev/null ./cmd/xebec
-	$(GO) test ./internal/floors ./test/manual
-	$(GO) test -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
-	$(GO) test -run 'TestReleasedCommands|TestCommandReference|TestCommandsOfManual|TestDescriptionForClients' ./cmd/xebec
+	$(GO) test -vet=off ./internal/floors ./test/manual
+	$(GO) test -vet=off -tags compat -count=1 -timeout 1h -run TestSource ./test/compat
+	$(GO) test -vet=off -run 'TestReleasedCommands|TestCommandReference|TestCommandsOfManual|TestDescriptionForClients' ./cmd/xebec
 	@before=$$(git diff | sha256sum); $(GO) generate ./... && test "$$before" = "$$(git diff | sha256sum)" || { echo "make generate changed files: commit them"; exit 1; }
 
 COVER = -covermode=atomic -coverpkg=./...
