@@ -24,6 +24,7 @@ import (
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
 	"github.com/xebec-io/xebec/internal/kube/token"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -129,7 +130,7 @@ type instance struct {
 
 // start runs a replica with an empty history, and waits until it is ready.
 func (c *cluster) start(pod string) instance {
-	l, dir := must(net.Listen("tcp", "127.0.0.1:0")), c.TempDir()
+	l, dir := porttest.Listen(c), c.TempDir()
 	c.pod(metav1.ObjectMeta{Namespace: system, Name: pod, Labels: map[string]string{"app.kubernetes.io/name": name}}, l)
 	ctx, cancel := context.WithCancel(c.Context())
 	ended := make(chan error)

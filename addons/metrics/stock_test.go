@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -22,6 +21,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	. "github.com/xebec-io/xebec/addons/metrics/internal/historytest"
+
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 const ticks = 40 // one each second
@@ -81,14 +82,13 @@ func stockProgram(t *testing.T, name string) string {
 
 // startStock runs a program of the Prometheus project until the test ends, and returns its URL.
 func startStock(t *testing.T, program, config string, flags ...string) string {
-	dir, l := t.TempDir(), must(net.Listen("tcp", "127.0.0.1:0"))
-	l.Close()
+	dir, address := t.TempDir(), porttest.Reserve(t)
 	Check(t, os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600))
-	stock := exec.CommandContext(t.Context(), program, append(flags, "--config.file=config.yml", "--web.listen-address="+l.Addr().String())...)
+	stock := exec.CommandContext(t.Context(), program, append(flags, "--config.file=config.yml", "--web.listen-address="+address)...)
 	stock.Dir = dir
 	Check(t, stock.Start())
 	t.Cleanup(func() { _ = stock.Wait() })
-	return "http://" + l.Addr().String()
+	return "http://" + address
 }
 
 func getURL(url string) string {

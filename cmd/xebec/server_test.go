@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -25,6 +24,7 @@ import (
 	"github.com/xebec-io/xebec/apiserver/authn"
 	"github.com/xebec-io/xebec/bootstrap"
 	"github.com/xebec-io/xebec/internal/pki"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 // testMaster is an `xebec server` process, and an administrator's client for it.
@@ -36,7 +36,10 @@ type testMaster struct {
 // startMaster runs a master until the test ends. It does not wait for it to be ready.
 func startMaster(t *testing.T, local *bootstrap.Local, flags ...string) testMaster {
 	t.Helper()
-	ports := freePorts(t, 3)
+	var ports [3]string
+	for i := range ports {
+		_, ports[i], _ = strings.Cut(porttest.Reserve(t), ":")
+	}
 	c := exec.CommandContext(t.Context(), os.Args[0], append([]string{
 		"server", "--name=m", "--data-dir=" + t.TempDir(), "--cert-dir=" + local.CertDir, "--advertise-address=127.0.0.1", "--bind-address=127.0.0.1",
 		"--secure-port=" + ports[0], "--client-port=" + ports[1], "--peer-port=" + ports[2], "--initial-cluster=m=https://127.0.0.1:" + ports[2],
@@ -54,16 +57,6 @@ func startMaster(t *testing.T, local *bootstrap.Local, flags ...string) testMast
 	m.client, err = rest.HTTPClientFor(config)
 	must(t, err)
 	return m
-}
-
-func freePorts(t *testing.T, n int) (ports []string) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
-		defer l.Close()
-		ports = append(ports, fmt.Sprint(l.Addr().(*net.TCPAddr).Port))
-	}
-	return ports
 }
 
 func must(t *testing.T, err error) {

@@ -20,6 +20,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 )
 
 // member is a Transport at work whose Handler notes what it gets.
@@ -67,11 +69,7 @@ func (m *member) Removed() {
 
 func run(t *testing.T, cfg Config) *member {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return runAt(t, l, cfg)
+	return runAt(t, porttest.Listen(t), cfg)
 }
 
 func runAt(t *testing.T, l net.Listener, cfg Config) *member {
@@ -259,10 +257,7 @@ func TestConnectsAhead(t *testing.T) {
 // meantime. It must be able to respond.
 func TestStrangersAreAnswered(t *testing.T) {
 	old, other := run(t, Config{ID: 1, ClusterID: 9}), run(t, Config{ID: 3, ClusterID: 9})
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := porttest.Listen(t)
 	newcomer := runAt(t, l, Config{ID: 2, ClusterID: 9, Addresses: []string{l.Addr().String()}})
 	newcomer.knows(old)
 	newcomer.Send([]*raftpb.Message{heartbeat(2, 1, 1)})

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/xebec-io/xebec/internal/apis/metricsapi"
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/test/internal/uptest"
 )
 
@@ -184,14 +185,13 @@ func TestStockPrometheus(t *testing.T) {
 		example = regexp.MustCompile(`kubernetes_sd_configs:(\n  .*)*`).ReplaceAllString(example, "static_configs: [{targets: ['"+node+"']}]")
 		must(0, os.WriteFile(file, []byte(example), 0o600))
 	}
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
-	l.Close()
-	stock := exec.CommandContext(t.Context(), program, "--config.file="+file, "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+l.Addr().String())
+	address := porttest.Reserve(t)
+	stock := exec.CommandContext(t.Context(), program, "--config.file="+file, "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+address)
 	must(0, stock.Start())
 	t.Cleanup(func() { _ = stock.Wait() })
 	for _, metric := range []string{"apiserver_request_total", "etcd_server_has_leader", "kubelet_running_pods", "container_cpu_usage_seconds_total"} {
 		c.awaitText(func() string {
-			response, err := http.Get("http://" + l.Addr().String() + "/api/v1/query?query=" + metric)
+			response, err := http.Get("http://" + address + "/api/v1/query?query=" + metric)
 			if err != nil {
 				return err.Error()
 			}

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/xebec-io/xebec/internal/testing/porttest"
 	"github.com/xebec-io/xebec/test/program"
 )
 
@@ -59,7 +60,7 @@ func startReference(t *testing.T, reference string) *Server {
 			t.Fatal(err)
 		}
 	}
-	peer, client, address := freeAddress(t), freeAddress(t), freeAddress(t)
+	peer, client, address := porttest.Reserve(t), porttest.Reserve(t), porttest.Reserve(t)
 	run(t, program.Xebec(t), "store", "--name", "m", "--data-dir", filepath.Join(dir, "store"), "--initial-cluster", "m=http://"+peer,
 		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", "http://"+peer, "--listen-client-urls", "http://"+client, "--advertise-client-urls", "http://"+client)
 	host, port, _ := net.SplitHostPort(address)
@@ -89,16 +90,6 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+token)
 	return b.RoundTripper.RoundTrip(r)
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // run starts a program that lives as long as the test. Its output is shown if the test fails.
