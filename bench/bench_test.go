@@ -131,3 +131,21 @@ Anonymous:             0 kB
 		t.Errorf("got %d KiB, want 3100", got>>10)
 	}
 }
+
+func TestServersThatHaveNotStartedKeepTheirAddresses(t *testing.T) {
+	taken := map[string]bool{}
+	for range 2 {
+		servers := &Servers{}
+		defer servers.Close()
+		addresses, err := servers.Addresses(3)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, address := range addresses {
+			taken[address] = true
+		}
+	}
+	if len(taken) != 6 {
+		t.Errorf("want 6 different addresses, got %v", taken)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"github.com/xebec-io/xebec/internal/linux/port"
 	"github.com/xebec-io/xebec/internal/wait"
 )
 
@@ -39,7 +39,7 @@ type Cluster struct {
 
 	links      Links
 	peerFlags  []string
-	stopRelays []func()
+	cleanups   []func()     // stop the relays and release the ports
 	generation atomic.Int64 // of the relays' connections
 
 	// mu guards the member list and each member's process against memory, which runs concurrently
@@ -84,7 +84,7 @@ func startCluster(ctx context.Context, s System, size int, links Links, parent s
 			return nil, err
 		}
 	}
-	addresses, err := freeAddresses(2 * size)
+	addresses, err := c.reserve(2 * size)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (c *Cluster) enlist(client, peer string) (*member, error) {
 		if peer, stop, err = relay(peer, c.links.Delay, &c.generation); err != nil {
 			return nil, errors.Join(err, connected.Close())
 		}
-		c.stopRelays = append(c.stopRelays, stop)
+		c.cleanups = append(c.cleanups, stop)
 	}
 	m.peer = c.links.scheme() + peer
 	c.mu.Lock()
@@ -157,21 +157,17 @@ func connect(cfg clientv3.Config) (*clientv3.Client, error) {
 	return clientv3.New(cfg)
 }
 
-// freeAddresses finds ports below the ephemeral range. Otherwise a client that dials a stopped
-// member could be assigned that member's port.
-func freeAddresses(n int) ([]string, error) {
-	var found []string
-	for port := 20_000 + os.Getpid()%1000*10; port < 32_000 && len(found) < n; port++ {
-		address := fmt.Sprintf("127.0.0.1:%d", port)
-		if l, err := net.Listen("tcp", address); err == nil {
-			l.Close()
-			found = append(found, address)
+// reserve returns loopback addresses that belong to the cluster until Close, also while a member is
+// stopped.
+func (c *Cluster) reserve(n int) (addresses []string, _ error) {
+	for range n {
+		address, release, err := port.Reserve()
+		if err != nil {
+			return nil, fmt.Errorf("reserve a port: %w", err)
 		}
+		addresses, c.cleanups = append(addresses, address), append(c.cleanups, release)
 	}
-	if len(found) < n {
-		return nil, errors.New("no free ports below 32000")
-	}
-	return found, nil
+	return addresses, nil
 }
 
 // launch starts the process of a member.
@@ -289,7 +285,7 @@ func (c *Cluster) Start(ctx context.Context, member int) error {
 // Add starts an additional member without data. It returns how long the member took to serve the
 // latest state.
 func (c *Cluster) Add(ctx context.Context) (time.Duration, error) {
-	addresses, err := freeAddresses(2)
+	addresses, err := c.reserve(2)
 	if err != nil {
 		return 0, err
 	}
@@ -375,8 +371,9 @@ func (c *Cluster) Close() error {
 			<-m.ended
 		}
 	}
-	for _, stop := range c.stopRelays {
-		stop()
+	for _, cleanUp := range c.cleanups {
+		cleanUp()
 	}
+	c.cleanups = nil
 	return os.RemoveAll(c.folder)
 }

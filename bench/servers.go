@@ -30,8 +30,8 @@ func OpenServers(parent string) (*Servers, error) {
 // Folder returns the directory for the servers' data.
 func (s *Servers) Folder() string { return s.cluster.folder }
 
-// Addresses finds n free loopback addresses for the servers.
-func (s *Servers) Addresses(n int) ([]string, error) { return freeAddresses(n) }
+// Addresses reserves n loopback addresses for the servers, until Close.
+func (s *Servers) Addresses(n int) ([]string, error) { return s.cluster.reserve(n) }
 
 // Start adds a process. It does not wait for it to be ready.
 func (s *Servers) Start(name string, command []string) error {
