@@ -188,6 +188,7 @@ func New(c Config) (*Server, error) {
 	webhooks := webhook.NewCaller(s.ResolveService)
 	s.changes = changelog.New(changelog.Config{
 		KV: c.KV, Retention: cmp.Or(c.HistoryRetention, DefaultHistoryRetention), MaxBytes: cmp.Or(c.HistoryBytes, DefaultHistoryBytes), Logger: c.Logger, Metrics: c.Metrics,
+		Replaced: s.cache.Replaced,
 	})
 	record := history.Record
 	if s.changes.Off() {

@@ -64,6 +64,15 @@ func New(c Config) *Cache {
 // Kind returns the cache of one resource.
 func (c *Cache) Kind(r *registry.Resource) *Kind { return c.kinds.Load().byResource[r] }
 
+// Replaced returns the stored value that a key had before its change at a revision, or nil if that
+// change is not among the recent events. The value must not be modified.
+func (c *Cache) Replaced(key []byte, revision kv.Revision) []byte {
+	if kinds := c.kinds.Load().route(key); kinds != nil {
+		return kinds[0].replaced(key, revision)
+	}
+	return nil
+}
+
 // Revision returns the store revision that the cache has reached, or 0 before it is filled.
 func (c *Cache) Revision() kv.Revision { return c.progress.get() }
 

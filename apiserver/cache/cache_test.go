@@ -217,3 +217,29 @@ func TestResumedWatchOfANodeSkipsOtherNodes(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestReplacedValues(t *testing.T) {
+	k := podKind()
+	k.history.limit = 4
+	a, b := k.Key("default", "a"), k.Key("default", "b")
+	put(t, k, 2, "a", "n1")
+	put(t, k, 3, "a", "n2")
+	put(t, k, 4, "b", "n3")
+	firstA, firstB := k.Get(a).Value, k.Get(b).Value
+	put(t, k, 6, "a", "n4")
+	put(t, k, 6, "b", "n5")
+	lastA := k.Get(a).Value
+	put(t, k, 7, "a", "")
+	for name, tc := range map[string]struct {
+		key      string
+		revision kv.Revision
+		want     []byte
+	}{
+		"dropped": {a, 3, nil}, "created": {b, 4, nil}, "no change": {a, 5, nil}, "updated": {a, 6, firstA},
+		"same revision": {b, 6, firstB}, "deleted": {a, 7, lastA}, "other key": {b, 7, nil}, "not delivered yet": {b, 8, nil},
+	} {
+		if got := k.replaced([]byte(tc.key), tc.revision); !slices.Equal(got, tc.want) {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}

@@ -60,6 +60,23 @@ func (k *Kind) Get(key string) *Object {
 	return o
 }
 
+func (k *Kind) replaced(key []byte, revision kv.Revision) []byte {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	number, err := k.history.after(revision - 1)
+	if err != nil {
+		return nil
+	}
+	for _, e := range k.history.events[number-k.history.first:] {
+		if e.Object.Revision > revision {
+			break
+		} else if e.Old != nil && e.Object.Key == string(key) {
+			return e.Old.Value
+		}
+	}
+	return nil
+}
+
 // Len is the number of objects.
 func (k *Kind) Len() int {
 	k.mu.Lock()

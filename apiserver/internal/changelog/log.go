@@ -32,6 +32,9 @@ type Config struct {
 	MaxBytes  int64
 	Logger    *slog.Logger
 	Metrics   prometheus.Registerer
+	// Replaced, if set, returns from memory the value that a key had before its change at a revision,
+	// or nil. Reading it from the store instead adds 2 % to the benchmark "API steady patch of pods".
+	Replaced func(key []byte, revision kv.Revision) []byte
 }
 
 // Log maintains the change log. It is safe for concurrent use.

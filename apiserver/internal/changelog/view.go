@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/xebec-io/xebec/api/kv"
+	"github.com/xebec-io/xebec/apiserver/codec"
 )
 
 const (
@@ -115,17 +116,27 @@ func (v *View) Before(ctx context.Context, e Entry) ([]byte, error) {
 	case e.Verb == Create || e.Verb == Gap:
 		return nil, nil
 	case e.segment == nil:
-		pair, err := v.get(ctx, e.objectKey(e.Name), e.Revision-1)
-		if errors.Is(err, kv.ErrCompacted) {
-			return nil, nil
-		}
-		return pair.Value, err
+		return v.replaced(ctx, e.objectKey(e.Name), e.Revision)
 	}
 	images, err := v.images.get(e.segment, func() ([]byte, error) {
 		value, err := v.value(ctx, e.segment)
 		return v.log.codec.images(value), err
 	})
 	return e.imageIn(images), err
+}
+
+func (v *View) replaced(ctx context.Context, key []byte, revision kv.Revision) ([]byte, error) {
+	if v.log.Replaced != nil {
+		// A value that could not be decrypted when it was cached may be readable now.
+		if value := v.log.Replaced(key, revision); value != nil && !bytes.HasPrefix(value, []byte(codec.Encrypted)) {
+			return value, nil
+		}
+	}
+	pair, err := v.get(ctx, key, revision-1)
+	if errors.Is(err, kv.ErrCompacted) {
+		return nil, nil
+	}
+	return pair.Value, err
 }
 
 // Current returns an object from the store. Its value is nil if there is none.
