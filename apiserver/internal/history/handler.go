@@ -139,6 +139,9 @@ func (r *request) resolve() error {
 		return fmt.Errorf("%.100q have no history", r.Resource)
 	}
 	if r.prefix = served.Prefix; !served.Namespaced {
+		if r.verbs == deleting && r.Name == "" && r.Namespace != "" {
+			return fmt.Errorf("%s are in no namespace: name one of them, or leave out the namespace to purge all", r.Resource)
+		}
 		r.Namespace = streamOf(r.prefix, "", r.Name).Namespace
 	} else if r.Name != "" && r.Namespace == "" {
 		return fmt.Errorf("one of the %s needs a namespace", r.Resource)

@@ -131,6 +131,21 @@ func TestWhatIsRecorded(t *testing.T) {
 	})
 }
 
+func TestRequestsThatWouldMislead(t *testing.T) {
+	simulate(t, func(f fixture) {
+		_, err := f.Purge(f.Context(), historyapi.Query{Namespace: "shop", Resource: corev1.Resource("persistentvolumes")})
+		if err == nil || !strings.Contains(err.Error(), "in no namespace") {
+			f.Errorf("purge of a namespace's volumes: %v", err)
+		}
+		then := time.Now()
+		f.send("POST", namespaces+"/kube-system/secrets", "metadata: {name: xebec-key}")
+		_, err = f.States(f.Context(), historyapi.Query{Namespace: "kube-system", Resource: secret.Resource, Name: "xebec-key", Since: then})
+		if err == nil || !strings.Contains(err.Error(), "has no history") {
+			f.Errorf("earlier state of an unrecorded object: %v", err)
+		}
+	})
+}
+
 func TestDifferenceToAChangeBeyondTheLimit(t *testing.T) {
 	simulate(t, func(f fixture) {
 		f.send("PATCH", shop, "metadata: {labels: {a: b}}")

@@ -76,3 +76,32 @@ func (r *request) decode(prefix string, value []byte) *unstructured.Unstructured
 	o.SetGroupVersionKind(resource.GroupVersion().WithKind(resource.Kind))
 	return o
 }
+
+// isExcluded is excluded for a result of decode.
+func (a *api) isExcluded(prefix string, o *unstructured.Unstructured) bool {
+	if a.builtIn[prefix] == nil {
+		return false
+	}
+	typed := a.builtIn[prefix].New()
+	return runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, typed) == nil && excluded(typed)
+}
+
+// useServedVersion converts the states of a custom resource whose version is no longer served, so
+// that they can be written again. It calls no webhook, which could hold up all other objects.
+func (r *request) useServedVersion(id historyapi.Object, states ...*unstructured.Unstructured) error {
+	table, resource := r.Table.View(), id.GroupResource()
+	served := table.Named(resource)
+	for _, o := range states {
+		if o == nil || served == nil || table.Kind(o.GroupVersionKind()) != nil {
+			continue
+		}
+		definition, err := r.current(objectKey{changelog.Stream{Prefix: "apiextensions.k8s.io/customresourcedefinitions"}, resource.String()})
+		if definition == nil {
+			return err
+		}
+		if strategy, _, _ := unstructured.NestedString(definition.Object, "spec", "conversion", "strategy"); strategy == "None" {
+			o.SetAPIVersion(served.GroupVersion().String())
+		}
+	}
+	return nil
+}

@@ -160,6 +160,9 @@ func (r *request) state(c *course) (s historyapi.State, err error) {
 	case c.gap:
 		s.Unknown = true
 	case c.first.Revision == 0:
+		if s.Now != nil && r.isExcluded(c.first.Prefix, s.Now) {
+			return s, apierrors.NewBadRequest(fmt.Sprintf("%s has no history, because the cluster maintains it", s.Object))
+		}
 		if s.Now != nil && s.Now.GetDeletionTimestamp() == nil {
 			s.Then = s.Now.DeepCopy()
 			s.Then.SetResourceVersion("")
@@ -176,5 +179,8 @@ func (r *request) state(c *course) (s historyapi.State, err error) {
 		historyapi.HideSecret(s.Final)
 		historyapi.HideSecret(s.Now)
 	}
-	return s, err
+	if err != nil {
+		return s, err
+	}
+	return s, r.useServedVersion(s.Object, s.Then, s.Final, s.Now)
 }
