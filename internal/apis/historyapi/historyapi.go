@@ -94,6 +94,13 @@ func (c Change) Author() string {
 	return c.User + " (" + c.Manager + ")"
 }
 
+// Replaces reports whether c creates an object that its user has deleted within the minute before, as
+// `kubectl replace --force` does. To that user, the two are one change.
+func (c Change) Replaces(earlier Change) bool {
+	return c.Verb == Created && earlier.Verb == Deleted && c.Object == earlier.Object && c.User == earlier.User &&
+		earlier.Revision < c.Revision && c.Time.Sub(earlier.Time) < time.Minute
+}
+
 // Changes is the response of ChangesPath.
 type Changes struct {
 	Coverage

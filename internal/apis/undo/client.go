@@ -89,7 +89,8 @@ func (c *Client) Plan(ctx context.Context, r Request) (p *Plan, err error) {
 
 // lastChange returns the last deletion of the target, or change of a person. If that is an undo's
 // creation of a namespace or definition, it returns that revision and the deletion before it: repeating
-// a command that was interrupted must not delete what it has restored.
+// a command that was interrupted must not delete what it has restored. A replacement counts from its
+// deletion.
 func (c *Client) lastChange(ctx context.Context, r Request) (_ *historyapi.Change, restored int64, _ error) {
 	list, err := c.history.Changes(ctx, historyapi.Query{}.Of(r.Target))
 	if err != nil {
@@ -103,8 +104,26 @@ func (c *Client) lastChange(ctx context.Context, r Request) (_ *historyapi.Chang
 		return nil, 0, apierrors.NewBadRequest(fmt.Sprintf("the history has no deletion of namespace %s to take back: say how far to go, as in --to 10m", r.Target.Name))
 	case len(changes) == 0:
 		return nil, 0, apierrors.NewBadRequest(fmt.Sprintf("the history has no change that a person made to %s: check the name and the namespace, or give --to", r.Target))
+	case len(changes) > 1 && changes[0].Replaces(changes[1]):
+		if restored, err := c.onlyRestored(ctx, changes[1], changes[0]); err != nil || !restored {
+			return &changes[1], 0, err
+		}
 	}
 	return &changes[0], 0, nil
+}
+
+// onlyRestored tells the undo of a deletion from a replacement of the object.
+func (c *Client) onlyRestored(ctx context.Context, deletion, creation historyapi.Change) (bool, error) {
+	if creation.Manager != historyapi.UndoManager {
+		return false, nil
+	}
+	states, err := c.history.States(ctx, historyapi.Query{Before: deletion.Revision, Secrets: true}.Of(deletion.Object))
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(states.Items, func(s historyapi.State) bool {
+		return s.Then != nil && s.Now != nil && len(historyapi.Diff(s.Now, reverted(s), false)) == 0
+	}), nil
 }
 
 // states reads the target and what belongs to it.
@@ -139,10 +158,10 @@ func (c *Client) states(ctx context.Context, p *Plan) ([]historyapi.State, error
 		p.Notes = append(p.Notes, "No longer kept, and so not restored: "+missing+".")
 	}
 	if root.Then == nil {
-		byRoot := func(r metav1.OwnerReference) bool { return r.UID == root.Now.GetUID() }
-		return append(slices.DeleteFunc(all.Items, func(s historyapi.State) bool { // keeps what it has adopted
-			return s.Then == nil || live(s) == nil || !slices.ContainsFunc(s.Now.GetOwnerReferences(), byRoot)
-		}), root), nil
+		if _, adopted := (situation{states: all.Items}).adoptions()[root.Now.GetUID()]; adopted {
+			return append(own.Items, all.Items...), nil // The planner sees that too, and only skips the root.
+		}
+		return own.Items, nil
 	} else if !p.Target.IsNamespace() {
 		return withDependents(root, all.Items), nil
 	} else if all.Restricted {
@@ -162,7 +181,7 @@ func affectsOthers(s historyapi.State) bool {
 // checkNamespace rejects an undo in a namespace that is gone, and into one that only has the same name.
 func (c *Client) checkNamespace(ctx context.Context, p *Plan, s historyapi.State) error {
 	if s.Object.IsNamespace() && wasDeleted(s) && live(s) != nil {
-		if !p.Merge && (s.Last == nil || s.Last.Manager != historyapi.UndoManager) {
+		if !p.Merge && origin(s.Now) != origin(s.Then) {
 			return apierrors.NewBadRequest(fmt.Sprintf("%s was deleted and created again, perhaps for other users: give --merge to restore the earlier content into it", s.Object))
 		}
 		p.Notes = append(p.Notes, "The namespace was created again since. Its present users get the earlier content.")

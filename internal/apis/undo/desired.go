@@ -2,6 +2,7 @@ package undo
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -20,6 +21,15 @@ import (
 var assigned = []string{
 	"pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/", "volume.beta.kubernetes.io/storage-provisioner",
 	"deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation", corev1.ServiceAccountUIDKey, historyapi.RestoresClaim, addresspool.PreferredAnnotation,
+	restoresNamespace,
+}
+
+// restoresNamespace is the annotation with the origin of a namespace that an undo has created.
+const restoresNamespace = "xebec.io/restores-namespace"
+
+// origin returns the UID that a namespace had before any undo. Unlike its name, it tells tenants apart.
+func origin(namespace *unstructured.Unstructured) string {
+	return cmp.Or(namespace.GetAnnotations()[restoresNamespace], string(namespace.GetUID()))
 }
 
 var serviceAddress = [][]string{{"spec", "clusterIP"}, {"spec", "clusterIPs"}}
@@ -36,6 +46,8 @@ func recreated(s historyapi.State) *unstructured.Unstructured {
 	adopt(o, none, []string{"status"}, []string{"metadata", "creationTimestamp"}, []string{"metadata", "generation"})
 	adoptAssigned(o, none, s.Object)
 	switch resourceOf(s.Object) {
+	case "namespaces":
+		annotate(o, restoresNamespace, origin(s.Then))
 	case claims: // It may have been bound or expanded after the point.
 		adopt(o, final(s), []string{"spec"})
 		o.SetOwnerReferences(slices.DeleteFunc(o.GetOwnerReferences(), func(r metav1.OwnerReference) bool { return r.Kind == "Pod" }))

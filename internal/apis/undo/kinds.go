@@ -86,9 +86,14 @@ func derived(o *unstructured.Unstructured) bool {
 	return owner != nil && owner.APIVersion == "v1" && owner.Kind == "Pod"
 }
 
-// final returns a deleted object as it was last.
+// final returns a deleted object as it was last. For a claim that had no volume yet, that includes
+// the claims with which undos have replaced it.
 func final(s historyapi.State) *unstructured.Unstructured {
-	if s.Final != nil && s.Final.GetUID() == s.Then.GetUID() {
+	if s.Final == nil {
+		return s.Then
+	}
+	restored := s.Final.GetAnnotations()[historyapi.RestoresClaim] != ""
+	if s.Final.GetUID() == s.Then.GetUID() || restored && text(s.Then, "spec", "volumeName") == "" {
 		return s.Final
 	}
 	return s.Then
@@ -122,7 +127,7 @@ func (in situation) obstacle(s historyapi.State, action Action) string {
 		return "another Job has its name now"
 	case resource == volumes && action == Update && deletesData(s.Then) && !deletesData(s.Now) && unclaimed(s.Now):
 		return "it has no claim, so its earlier reclaim policy would delete its data: undo the claim's deletion first"
-	case action != Create:
+	case action != Create && action != Replace:
 		return ""
 	case resource == volumes && deletesData(final(s)):
 		return "its data was deleted with it"
@@ -172,6 +177,12 @@ func claimOf(set historyapi.State, o historyapi.Object) bool {
 			ordinal, ok := strings.CutPrefix(o.Name, text(&unstructured.Unstructured{Object: template}, "metadata", "name")+"-"+set.Object.Name+"-")
 			return ok && strings.Trim(ordinal, "0123456789") == ""
 		})
+}
+
+// tokenOf reports whether an object was a service account's token, which is deleted with the account.
+func tokenOf(account, s historyapi.State) bool {
+	return resourceOf(account.Object) == "serviceaccounts" && resourceOf(s.Object) == "secrets" &&
+		s.Then != nil && s.Then.GetAnnotations()[corev1.ServiceAccountUIDKey] == string(account.Then.GetUID())
 }
 
 // stuckRollout warns of a StatefulSet that waits for a broken pod even after its template is mended.

@@ -62,7 +62,7 @@ func (o owners) rewrite(object *unstructured.Unstructured, keepAbsent bool) *uns
 func withDependents(root historyapi.State, deleted []historyapi.State) []historyapi.State {
 	dependents := map[types.UID][]historyapi.State{}
 	for _, s := range deleted {
-		if root.Object.Contains(s.Object) || claimOf(root, s.Object) {
+		if root.Object.Contains(s.Object) || claimOf(root, s.Object) || tokenOf(root, s) {
 			dependents[root.Then.GetUID()] = append(dependents[root.Then.GetUID()], s)
 		} else if s.Then != nil {
 			for _, ref := range s.Then.GetOwnerReferences() {
@@ -84,18 +84,29 @@ func withDependents(root historyapi.State, deleted []historyapi.State) []history
 	return found
 }
 
-// adoptions returns, by the UIDs of their present owners, objects that existed at the point. The garbage
-// collector would delete them with an owner that came later. Removing the reference does not help if a
-// controller has set it, since that would set it again.
+// adoptions returns objects that existed at the point, by the UIDs of their present owners, direct or
+// through newer objects. The garbage collector would delete them with an owner that came later.
+// Removing the reference does not help if a controller has set it, since that would set it again.
 func (in situation) adoptions() map[types.UID]historyapi.Object {
-	found := map[types.UID]historyapi.Object{}
+	newer := map[types.UID][]metav1.OwnerReference{}
+	var older []historyapi.State
 	for _, s := range in.states {
-		if s.Then == nil || live(s) == nil || derived(s.Now) {
+		switch {
+		case live(s) == nil:
+		case s.Then == nil && !s.Unknown:
+			newer[s.Now.GetUID()] = s.Now.GetOwnerReferences()
+		case !derived(s.Now):
+			older = append(older, s)
+		}
+	}
+	found := map[types.UID]historyapi.Object{}
+	for _, s := range older {
+		if reverted := in.target.IsNamespace() && !s.Unknown && s.Last != nil && metav1.GetControllerOf(s.Now) == nil; reverted {
 			continue
 		}
-		if reverted := in.target.IsNamespace() && s.Last != nil && metav1.GetControllerOf(s.Now) == nil; !reverted {
-			for _, ref := range s.Now.GetOwnerReferences() {
-				found[ref.UID] = s.Object
+		for refs := s.Now.GetOwnerReferences(); len(refs) > 0; refs = refs[1:] {
+			if uid := refs[0].UID; found[uid].Name == "" {
+				found[uid], refs = s.Object, append(refs, newer[uid]...)
 			}
 		}
 	}

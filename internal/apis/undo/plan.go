@@ -140,6 +140,7 @@ func plan(in situation) ([]Step, owners) {
 		}
 	}
 	skipOrphans(steps, known)
+	in.keepSuccessors(steps)
 	slices.SortFunc(steps, func(a, b Step) int {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.Object.Namespace, b.Object.Namespace), cmp.Compare(a.Object.String(), b.Object.String()))
 	})
@@ -211,6 +212,23 @@ func (in situation) update(s historyapi.State) Step {
 
 func (s Step) skipped(why string) Step {
 	return Step{Action: Skip, Object: s.Object, Notes: []string{why}}
+}
+
+// keepSuccessors deletes no claim if an earlier one cannot be restored. Its data may have been moved
+// to a newer one.
+func (in situation) keepSuccessors(steps []Step) {
+	skipped := map[historyapi.Object]bool{}
+	for _, s := range steps {
+		skipped[s.Object] = s.Action == Skip
+	}
+	lost := slices.IndexFunc(in.states, func(s historyapi.State) bool {
+		return resourceOf(s.Object) == claims && live(s) == nil && skipped[s.Object]
+	})
+	for i, s := range steps {
+		if lost >= 0 && s.Action == Delete && resourceOf(s.Object) == claims {
+			steps[i] = s.skipped(fmt.Sprintf("it may have the only copy of the data of %s: if not, delete it with kubectl", in.states[lost].Object))
+		}
+	}
 }
 
 // skipOrphans skips the objects that the garbage collector would delete, because none of their owners

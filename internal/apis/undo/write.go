@@ -3,10 +3,12 @@ package undo
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -58,10 +60,16 @@ func (r *run) write(ctx context.Context, s Step) error {
 	return r.rebind(ctx, s, present)
 }
 
+// plannedFor reports whether an object has not changed since the plan. The plan has a custom resource
+// as it is stored, without the defaults that its definition has gained since.
+func (s Step) plannedFor(present *unstructured.Unstructured) bool {
+	return present.GetResourceVersion() == s.now.GetResourceVersion() || len(historyapi.Diff(present, s.now, false)) == 0
+}
+
 func (r *run) delete(ctx context.Context, s Step) error {
 	present, err := r.resource(s).Get(ctx, s.Object.Name, metav1.GetOptions{})
 	if err == nil && present.GetUID() == s.now.GetUID() && present.GetDeletionTimestamp() == nil {
-		if len(historyapi.Diff(present, s.now, false)) > 0 {
+		if !s.plannedFor(present) {
 			return errChanged
 		}
 		options := metav1.NewRVDeletionPrecondition(present.GetResourceVersion())
@@ -86,7 +94,7 @@ func (r *run) update(ctx context.Context, s Step, desired, present *unstructured
 	}
 	expected := ownsFields(present) || metav1.GetControllerOf(present) != nil || s.Object.String() == "serviceaccount/default"
 	if s.Action == Update {
-		expected = len(historyapi.Diff(present, s.now, false)) == 0
+		expected = s.plannedFor(present)
 	}
 	if !expected {
 		return errChanged
@@ -120,14 +128,17 @@ func dropAddress(service *unstructured.Unstructured, err error) (lost string) {
 		adopt(service, &unstructured.Unstructured{}, serviceAddress...)
 		return "a new cluster IP, because its own is taken"
 	}
-	for _, port := range items(service, "spec", "ports") {
-		if port["nodePort"] != nil && strings.Contains(strings.ToLower(err.Error()), "nodeport") {
+	for i, port := range items(service, "spec", "ports") {
+		if number := port["nodePort"]; number != nil && strings.Contains(err.Error(), fmt.Sprintf("spec.ports[%d].nodePort", i)) {
 			delete(port, "nodePort")
-			unstructured.RemoveNestedField(service.Object, "spec", "healthCheckNodePort")
-			lost = "new node ports, because one of its own is taken"
+			return fmt.Sprintf("a new node port, because %v is taken", number)
 		}
 	}
-	return lost
+	if number, found, _ := unstructured.NestedInt64(service.Object, "spec", "healthCheckNodePort"); found && strings.Contains(err.Error(), "spec.healthCheckNodePort") {
+		unstructured.RemoveNestedField(service.Object, "spec", "healthCheckNodePort")
+		return fmt.Sprintf("a new port for health checks, because %d is taken", number)
+	}
+	return ""
 }
 
 // rebind gives a claim the volume that the history shows its predecessor to have had. For a user
@@ -181,11 +192,18 @@ func (r *run) finish(ctx context.Context, s Step) error {
 	return nil
 }
 
-// earlierManagers returns those of the earlier object, with the present ones of the status.
+// earlierManagers returns those of the earlier object, with the present ones of the status. The undo
+// must own fields of present. An entry that it has changed gets the undo's time: by that, `xebec why`
+// knows which pods have started with other values.
 func earlierManagers(earlier, present *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
-	entries := append(
-		slices.DeleteFunc(earlier.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Subresource == "status" || isOurs(e) }),
-		slices.DeleteFunc(present.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Subresource != "status" })...)
+	now := present.GetManagedFields()
+	entries := slices.DeleteFunc(earlier.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Subresource == "status" || isOurs(e) })
+	for i := range entries {
+		if !slices.ContainsFunc(now, func(e metav1.ManagedFieldsEntry) bool { return equality.Semantic.DeepEqual(e, entries[i]) }) {
+			entries[i].Time = now[slices.IndexFunc(now, isOurs)].Time
+		}
+	}
+	entries = append(entries, slices.DeleteFunc(now, func(e metav1.ManagedFieldsEntry) bool { return e.Subresource != "status" })...)
 	if len(entries) == 0 {
 		return []metav1.ManagedFieldsEntry{{}} // An empty list would leave them unchanged.
 	}

@@ -84,6 +84,8 @@ func (u Undo) apply(ctx context.Context, client *undo.Client, plan *undo.Plan) e
 	}
 	if err != nil {
 		out.add("To complete it: %s", plan.Command())
+	} else if skipped := len(plan.Steps) - plan.Writes(); skipped > 0 {
+		out.add("Done: %s. Skipped: %d, for the reasons above.", abridge.Count(plan.Writes(), "step"), skipped)
 	} else {
 		out.add("Done: %s.", abridge.Count(plan.Writes(), "step"))
 	}
