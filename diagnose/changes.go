@@ -48,7 +48,7 @@ func (q *inquiry) addChanges(causes []*cause) {
 	for _, c := range causes {
 		switch found := q.candidates(c); {
 		case len(found) > 0 && found[0].proof, len(found) == 1 && !q.hasBlindSpot(c):
-			c.Change = describeChange(found[0].Change)
+			c.Change = q.describeChange(found[0].Change)
 		case len(found) > 0:
 			var names []string
 			for _, f := range found {
@@ -77,7 +77,19 @@ func (q *inquiry) hasBlindSpot(c *cause) bool {
 	})
 }
 
-func describeChange(c historyapi.Change) *Change {
+// firstRevision returns that of a change or, if it is part of a replacement, that of the deletion.
+func (q *inquiry) firstRevision(c historyapi.Change) int64 {
+	all := q.history.lists[historyapi.Query{Namespace: c.Object.Namespace}]
+	if i := slices.IndexFunc(all, c.Replaces); i >= 0 {
+		return all[i].Revision
+	}
+	return c.Revision
+}
+
+func (q *inquiry) describeChange(c historyapi.Change) *Change {
+	if first := q.firstRevision(c); first < c.Revision {
+		c.Revision, c.Verb = first, "replaced"
+	}
 	described := &Change{
 		Object: cleanObject(changed(c)), Revision: c.Revision, Summary: clean(fmt.Sprintf("%s %s %s at %s.", c.Author(), c.Verb, c.Object, timestamp(c.Time))),
 		Undo: undo.Request{Target: c.Object, Before: c.Revision, Only: c.Object.IsNamespace()}.Command(),
@@ -223,7 +235,7 @@ func (q *inquiry) readByPod(c *cause, change historyapi.Change) bool {
 	}
 	sources := filter(sourcesOf(pod), func(s source) bool { return s.name == change.Object.Name && s.resource().kind == change.Object.Kind })
 	return len(sources) == 0 || slices.ContainsFunc(sources, func(s source) bool { // An optional one is not listed.
-		return s.keys == nil || slices.ContainsFunc(change.Fields, func(f historyapi.Field) bool {
+		return s.keys == nil || change.Verb == historyapi.Created || slices.ContainsFunc(change.Fields, func(f historyapi.Field) bool {
 			return slices.Contains(s.keys, f.Path[strings.IndexByte(f.Path, '.')+1:])
 		})
 	})

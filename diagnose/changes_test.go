@@ -47,6 +47,29 @@ func TestChangeMustPrecedeTheProblemClosely(t *testing.T) {
 	})
 }
 
+func TestReplacedSourceIsAChange(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		f := newFixture(t, apitest.Start(t), "shop")
+		f.add("Node/node-1", `status: {conditions: [{type: Ready, status: "True"}]}`)
+		f.add("ConfigMap/app", "data: {mode: good}")
+		f.must(f.CoreV1().ConfigMaps("shop").Delete(t.Context(), "app", metav1.DeleteOptions{}))
+		f.add("ConfigMap/app", "data: {mode: bad}")
+		time.Sleep(time.Minute)
+		f.now = time.Now()
+		f.add("Pod/web", podWith("env: [{name: MODE, valueFrom: {configMapKeyRef: {name: app, key: mode}}}]", crashed("exitCode: 1")))
+		report := f.explain(f.Rest, "Pod/web")
+		change := report.Findings[0].Change
+		if change == nil {
+			t.Fatalf("no change is named: %s", text(report))
+		}
+		query := historyapi.Query{Before: change.Revision}.Of(historyapi.Object{Resource: "configmaps", Namespace: "shop", Name: change.Object.Name})
+		states, err := historyapi.Client{REST: f.CoreV1().RESTClient()}.States(t.Context(), query)
+		if f.must(err); states.Items[0].Then == nil {
+			t.Errorf("%s would delete the ConfigMap", change.Undo)
+		}
+	})
+}
+
 func TestReferencesInDifferences(t *testing.T) {
 	c := &cause{Finding: Finding{Object: Object{Kind: "ConfigMap", Name: "app"}}}
 	for f, want := range map[historyapi.Field]bool{

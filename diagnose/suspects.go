@@ -39,6 +39,13 @@ func added(resource string) suspect {
 	return suspect{resource: resource, verb: historyapi.Created, object: namesObject}
 }
 
+// replaced is the creation of a ConfigMap or Secret that a pod reads, in place of a deleted one.
+func replaced(resource string) suspect {
+	return suspect{resource: resource, verb: historyapi.Created, object: func(q *inquiry, c *cause, change historyapi.Change) bool {
+		return q.firstRevision(change) < change.Revision && q.readByPod(c, change)
+	}}
+}
+
 // reversible is any change without which the finding's own check would pass.
 func reversible(resource string) suspect {
 	return suspect{resource: resource, object: (*inquiry).curedWithout, proof: true}
@@ -74,6 +81,7 @@ func suspectsOf(code string) []suspect {
 	program := []suspect{
 		edited(`ontainers\[[^]]*\]($|\.(image|command|args|env|envFrom|workingDir|volumeMounts)\b)|\.securityContext\.|\.volumes\[|\.serviceAccountName$`),
 		edited(`^(data|binaryData)\.`).of("configmaps", (*inquiry).readByPod), edited(`^data\.`).of("secrets", (*inquiry).readByPod),
+		replaced("configmaps"), replaced("secrets"),
 	}
 	switch code {
 	case "ImageNameInvalid":
