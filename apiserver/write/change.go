@@ -71,11 +71,15 @@ func (w *Writer) change(ctx context.Context, t *Target, decide func(old *cache.O
 		if err != nil {
 			return nil, false, err
 		}
-		if revision > 0 && m.object == nil {
-			return m.result(t.Resource, revision), true, nil
-		}
 		if revision > 0 {
-			return w.share(ctx, kind, m.result(t.Resource, revision)), false, nil
+			if result, removed = m.result(t.Resource, revision), m.object == nil; !removed {
+				result = kind.Wrote(result)
+			}
+			// Admission reads from the cache, and the client's next request has to find this write there.
+			if configuresAdmission(t.groupResource()) {
+				_ = w.cache.Wait(ctx, revision) // the write is committed even if the wait is cancelled
+			}
+			return result, removed, nil
 		}
 		if sameState(old, current) { // the conflict was on an allocation or a quota
 			conflicts++
@@ -195,17 +199,6 @@ func (m *mutation) result(r *registry.Resource, revision kv.Revision) *cache.Obj
 		return cache.NewObject(r, m.key, revision, m.old.Value, nil)
 	}
 	return cache.NewObject(r, m.key, revision, m.value, nil)
-}
-
-// share hands a written object to the cache, and returns the one to respond with.
-func (w *Writer) share(ctx context.Context, kind *cache.Kind, o *cache.Object) *cache.Object {
-	o = kind.Wrote(o)
-	// Admission reads namespaces from the cache. Wait for it, so that a client that has seen a
-	// namespace terminating cannot create objects in it through this server.
-	if kind.Resource.Terminating != nil {
-		_ = w.cache.Wait(ctx, o.Revision) // the write is committed even if the wait is cancelled
-	}
-	return o
 }
 
 func sameState(a, b *cache.Object) bool {

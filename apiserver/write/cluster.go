@@ -2,6 +2,7 @@ package write
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -27,6 +28,20 @@ func (w *Writer) AdmitSent(ctx context.Context, t Target, sent Sent) error {
 	a := t.attributes(sent.Operation, sent.Object, sent.Old)
 	a.Sent = sent.Kind
 	return admission.AdmitSent(ctx, a, cluster{w})
+}
+
+// configuresAdmission reports whether the objects of a resource decide how others are admitted.
+// Quotas are not among them, because the transaction checks those.
+func configuresAdmission(r schema.GroupResource) bool {
+	switch r.Group {
+	case "":
+		return r.Resource == "namespaces" || r.Resource == "limitranges" || r.Resource == "serviceaccounts"
+	case "networking.k8s.io", "node.k8s.io", "scheduling.k8s.io", "storage.k8s.io":
+		return strings.HasSuffix(r.Resource, "classes")
+	case "admissionregistration.k8s.io", "apiextensions.k8s.io":
+		return true
+	}
+	return false
 }
 
 // cluster gives admission plugins read access to the cluster's objects.
