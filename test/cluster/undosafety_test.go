@@ -22,17 +22,17 @@ func pointInTime() time.Time {
 
 func TestUndoKeepsData(t *testing.T) {
 	const volumes, volume = "/api/v1/persistentvolumes", "{metadata: {name: v}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, hostPath: {path: /v}}}"
+	ownedBy := func(c *cluster, name string) string {
+		return fmt.Sprintf(`{"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "ConfigMap", "controller": true, "name": %q, "uid": %q}]}}`,
+			name, c.get(configMapsPath+"/"+name).GetUID())
+	}
 	simulateEach(t, map[string]func(*cluster){
 		"a claim below two new owners": func(c *cluster) {
-			ownedBy := func(name string) string {
-				return fmt.Sprintf(`{"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "ConfigMap", "controller": true, "name": %q, "uid": %q}]}}`,
-					name, c.get(configMapsPath+"/"+name).GetUID())
-			}
 			c.createYAML(claimsPath, "{metadata: {name: old}, "+smallClaim+"}")
 			c.createYAML(configMapsPath, "metadata: {name: top}")
 			c.createYAML(configMapsPath, "metadata: {name: middle}")
-			c.patch(configMapsPath+"/middle", ownedBy("top"))
-			c.patch(claimsPath+"/old", ownedBy("middle"))
+			c.patch(configMapsPath+"/middle", ownedBy(c, "top"))
+			c.patch(claimsPath+"/old", ownedBy(c, "middle"))
 			c.undo(c.Rest, "configmaps/top", lastChange, "skip configmap/top [the older persistentvolumeclaim/old")
 		},
 		"the successor of a lost claim": func(c *cluster) {
@@ -43,6 +43,22 @@ func TestUndoKeepsData(t *testing.T) {
 			c.delete(claimsPath + "/old")
 			c.delete(volumes + "/v")
 			c.undo(c.Rest, "namespaces/default", then, "skip persistentvolumeclaim/new [it may have the only copy", "skip persistentvolumeclaim/old")
+		},
+		"the owners of that successor": func(c *cluster) {
+			c.createYAML(volumes, volume)
+			c.createYAML(claimsPath, "{metadata: {name: old}, "+smallClaim+"}")
+			then := pointInTime()
+			c.createYAML(claimsPath, "{metadata: {name: new}, "+smallClaim+"}")
+			for _, name := range []string{"top", "middle", "other"} {
+				c.createYAML(configMapsPath, "metadata: {name: "+name+"}")
+			}
+			c.patch(configMapsPath+"/middle", ownedBy(c, "top"))
+			c.patch(claimsPath+"/new", ownedBy(c, "middle"))
+			c.delete(claimsPath + "/old")
+			c.delete(volumes + "/v")
+			c.undo(c.Rest, "namespaces/default", then, "delete configmap/other", "skip configmap/middle [it owns persistentvolumeclaim/new",
+				"skip configmap/top [it owns persistentvolumeclaim/new", "skip persistentvolumeclaim/new", "skip persistentvolumeclaim/old")
+			c.wantField(claimsPath+"/new", "metadata.name", "new")
 		},
 		"a claim that was bound after the point": func(c *cluster) {
 			c.createYAML(claimsPath, "{metadata: {name: data}, "+smallClaim+"}")

@@ -84,24 +84,31 @@ func withDependents(root historyapi.State, deleted []historyapi.State) []history
 	return found
 }
 
-// adoptions returns objects that existed at the point, by the UIDs of their present owners, direct or
-// through newer objects. The garbage collector would delete them with an owner that came later.
+// adoptions returns objects that existed at the point, by the UIDs of their present owners. The
+// garbage collector would delete them with an owner that came later.
 // Removing the reference does not help if a controller has set it, since that would set it again.
 func (in situation) adoptions() map[types.UID]historyapi.Object {
+	return in.byOwners(func(s historyapi.State) bool {
+		reverted := in.target.IsNamespace() && !s.Unknown && s.Last != nil && metav1.GetControllerOf(s.Now) == nil
+		return !isNewer(s) && !reverted
+	})
+}
+
+// isNewer reports whether an object was created after the point.
+func isNewer(s historyapi.State) bool { return s.Then == nil && !s.Unknown }
+
+// byOwners returns the selected present objects by the UIDs of their owners, direct or through newer
+// objects. It leaves out those that a controller maintains.
+func (in situation) byOwners(selected func(historyapi.State) bool) map[types.UID]historyapi.Object {
 	newer := map[types.UID][]metav1.OwnerReference{}
-	var older []historyapi.State
 	for _, s := range in.states {
-		switch {
-		case live(s) == nil:
-		case s.Then == nil && !s.Unknown:
+		if live(s) != nil && isNewer(s) {
 			newer[s.Now.GetUID()] = s.Now.GetOwnerReferences()
-		case !derived(s.Now):
-			older = append(older, s)
 		}
 	}
 	found := map[types.UID]historyapi.Object{}
-	for _, s := range older {
-		if reverted := in.target.IsNamespace() && !s.Unknown && s.Last != nil && metav1.GetControllerOf(s.Now) == nil; reverted {
+	for _, s := range in.states {
+		if live(s) == nil || derived(s.Now) || !selected(s) {
 			continue
 		}
 		for refs := s.Now.GetOwnerReferences(); len(refs) > 0; refs = refs[1:] {

@@ -214,8 +214,8 @@ func (s Step) skipped(why string) Step {
 	return Step{Action: Skip, Object: s.Object, Notes: []string{why}}
 }
 
-// keepSuccessors deletes no claim if an earlier one cannot be restored. Its data may have been moved
-// to a newer one.
+// keepSuccessors deletes no claim and no claim's owner if an earlier claim cannot be restored. Its
+// data may have been moved to a newer one.
 func (in situation) keepSuccessors(steps []Step) {
 	skipped := map[historyapi.Object]bool{}
 	for _, s := range steps {
@@ -224,9 +224,19 @@ func (in situation) keepSuccessors(steps []Step) {
 	lost := slices.IndexFunc(in.states, func(s historyapi.State) bool {
 		return resourceOf(s.Object) == claims && live(s) == nil && skipped[s.Object]
 	})
+	if lost < 0 {
+		return
+	}
+	risk := fmt.Sprintf("may have the only copy of the data of %s: if not, delete it with kubectl", in.states[lost].Object)
+	owned := in.byOwners(func(s historyapi.State) bool { return resourceOf(s.Object) == claims && isNewer(s) })
 	for i, s := range steps {
-		if lost >= 0 && s.Action == Delete && resourceOf(s.Object) == claims {
-			steps[i] = s.skipped(fmt.Sprintf("it may have the only copy of the data of %s: if not, delete it with kubectl", in.states[lost].Object))
+		if s.Action != Delete {
+			continue
+		}
+		if resourceOf(s.Object) == claims {
+			steps[i] = s.skipped("it " + risk)
+		} else if claim, owns := owned[s.now.GetUID()]; owns {
+			steps[i] = s.skipped(fmt.Sprintf("it owns %s, which %s", claim, risk))
 		}
 	}
 }
