@@ -44,14 +44,23 @@ for need in "${needs[@]}"; do
 	read -ra words <<<"$need"
 	command -v "${words[0]}" >/dev/null || { [[ $need == /* ]] && compgen -G "${words[0]}" >/dev/null; } || missing+=("${words[@]:1}")
 done
-((${#missing[@]} > 0)) || exit 0
 
-if ! command -v apt-get >/dev/null; then
-	echo "there is no apt-get: install your system's equivalents of ${missing[*]}" >&2
-	exit 1
+if ((${#missing[@]} > 0)); then
+	if ! command -v apt-get >/dev/null; then
+		echo "there is no apt-get: install your system's equivalents of ${missing[*]}" >&2
+		exit 1
+	fi
+	echo "installing ${missing[*]}" >&2
+	echo "Debian starts the servers that it installs. The tests run their own, so you can disable those." >&2
+	export DEBIAN_FRONTEND=noninteractive
+	apt-get -qq -o Acquire::Retries=5 update
+	apt-get -qq -o Acquire::Retries=5 install -y --no-install-recommends "${missing[@]}"
 fi
-echo "installing ${missing[*]}" >&2
-echo "Debian starts the servers that it installs. The tests run their own, so you can disable those." >&2
-export DEBIAN_FRONTEND=noninteractive
-apt-get -qq -o Acquire::Retries=5 update
-apt-get -qq -o Acquire::Retries=5 install -y --no-install-recommends "${missing[@]}"
+
+# Building the arm64 guest runs arm64 programs. Where systemd runs, it has registered their emulator.
+binfmt=/proc/sys/fs/binfmt_misc
+if [[ $1 == qualify ]] && ! arch-test arm64 >/dev/null; then
+	echo "registering qemu-aarch64 in $binfmt, until the next boot" >&2
+	{ mountpoint -q $binfmt || mount -t binfmt_misc none $binfmt; } && cat /usr/lib/binfmt.d/qemu-aarch64.conf >$binfmt/register ||
+		echo "that failed, so test-systems cannot build its arm64 guest: use a kernel with binfmt_misc" >&2
+fi
