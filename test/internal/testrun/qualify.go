@@ -62,6 +62,11 @@ func qualify(ctx context.Context, out io.Writer, args []string) error {
 	if q.results, err = loadResults(q.dir); err != nil {
 		return err
 	}
+	published, err := readPage(q.page, q.build)
+	if err != nil {
+		return err
+	}
+	q.results.merge(published)
 	if err := q.save(); err != nil {
 		return err
 	}
