@@ -130,12 +130,15 @@ test-runtimes: ## crun, gVisor, limited swap and exclusive CPUs on that host (ro
 	test/guest/runtimes.sh $(BIN)/runtimes
 	$(MAKE) test-guest RUN=TestRuntimes GUEST_FLAGS='-runtimes $(BIN)/runtimes $(GUEST_FLAGS)'
 
-test-systems: ## init, the tutorial, a reboot and reset with SELinux, with AppArmor, and on arm64; the image with cgroup v2; takes RUN=regexp (root, QEMU, mmdebstrap, qemu-user-static, a cross compiler)
-test-systems: bundled-amd64 bundled-arm64
-	deploy/package/image.sh $(VERSION) amd64
+test-systems: ## init, the tutorial, a reboot and reset with SELinux, with AppArmor, and on arm64; takes RUN=regexp (root, QEMU, mmdebstrap, qemu-user-static, a cross compiler)
+test-systems: bundled-arm64
 	deploy/package/build.sh $(VERSION) arm64 deb
-	$(MAKE) test-guest RUN='$(or $(RUN),TestSELinux|TestAppArmor|TestARM64|TestContainer)' \
-		GUEST_FLAGS='-deb-arm64 $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_arm64.deb -image $(CURDIR)/dist/xebec_$(VERSION:v%=%)_image_amd64.tar.gz $(GUEST_FLAGS)'
+	$(MAKE) test-guest RUN='$(or $(RUN),TestSELinux|TestAppArmor|TestARM64)' GUEST_FLAGS='-deb-arm64 $(CURDIR)/dist/xebec_$(VERSION:v%=%)_linux_arm64.deb $(GUEST_FLAGS)'
+
+test-guest-image: ## the container image on cgroup v2 (root, QEMU, mmdebstrap)
+test-guest-image: bundled-amd64
+	deploy/package/image.sh $(VERSION) amd64
+	$(MAKE) test-guest RUN=TestContainer GUEST_FLAGS='-image $(CURDIR)/dist/xebec_$(VERSION:v%=%)_image_amd64.tar.gz $(GUEST_FLAGS)'
 
 test-image: ## the container image runs the tutorial under containerd, and restarts (root, mmdebstrap)
 test-image: bundled-$(HOST)

@@ -12,11 +12,13 @@ import (
 	"github.com/xebec-io/xebec/internal/release"
 )
 
-var imageFile = flag.String("image", "", "`file` with the container image; make test-systems builds it")
+var imageFile = flag.String("image", "", "`file` with the container image; make test-guest-image builds it")
 
 // TestContainerImage in test/up does more, but on the cgroups of the machine that it runs on.
 func TestContainerOnCgroupV2(t *testing.T) {
-	needSystems(t)
+	if *imageFile == "" {
+		t.Skip("make test-guest-image runs this")
+	}
 	g := boot(t)
 	g.install()
 	allButDNS := slices.DeleteFunc(bootstrap.AddonNames(), func(name string) bool { return name == "dns" })
