@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/xebec-io/xebec/internal/linux/deadconn"
 	"github.com/xebec-io/xebec/internal/wait"
@@ -49,7 +50,8 @@ type Config struct {
 
 // Balancer forwards connections. Set may be called at any time.
 type Balancer struct {
-	cfg Config
+	cfg      Config
+	refusals rate.Sometimes // limits warnings, since refused clients retry at once
 
 	mu       sync.Mutex // guards the fields below; never held during network waits
 	backends map[string]*backend
@@ -75,7 +77,7 @@ func (p *pair) close() {
 
 // New returns a balancer that Run starts.
 func New(cfg Config) *Balancer {
-	b := &Balancer{cfg: cfg, backends: map[string]*backend{}}
+	b := &Balancer{cfg: cfg, refusals: rate.Sometimes{Interval: time.Minute}, backends: map[string]*backend{}}
 	b.Set(cfg.Backends)
 	return b
 }
@@ -137,7 +139,9 @@ func (b *Balancer) Run(ctx context.Context) error {
 			continue
 		}
 		if !b.enter() {
-			b.cfg.Logger.Warn("load balancer refused a connection: too many are open", "limit", maxConnections)
+			b.refusals.Do(func() {
+				b.cfg.Logger.Warn("load balancer refused a connection: too many are open", "limit", maxConnections)
+			})
 			client.Close()
 			continue
 		}
@@ -169,16 +173,19 @@ func (b *Balancer) leave() {
 // forward connects a client to the first backend that accepts, and proxies data in both directions.
 func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 	defer client.Close()
+	var causes []error
 	for _, addr := range b.candidates() {
 		dialer := deadconn.Dialer{Timeout: dialTimeout}
 		server, err := dialer.DialContext(ctx, "tcp", addr)
 		if err != nil {
 			b.report(addr, err, false)
+			causes = append(causes, err)
 			continue
 		}
 		p := &pair{client: client, server: server}
 		defer p.close()
-		if !b.admits(ctx, addr) || !b.register(addr, p) {
+		if err := b.admit(ctx, addr); err != nil || !b.register(addr, p) {
+			causes = append(causes, err)
 			server.Close()
 			continue
 		}
@@ -195,14 +202,17 @@ func (b *Balancer) forward(ctx context.Context, client net.Conn) {
 		<-done
 		return
 	}
-	b.cfg.Logger.Warn("load balancer has no healthy master")
+	b.refusals.Do(func() { b.cfg.Logger.Warn("load balancer has no healthy master", "err", errors.Join(causes...)) })
 }
 
-// admits comes after the dial, so that a master cannot be replaced between the two unnoticed.
-func (b *Balancer) admits(ctx context.Context, addr string) bool {
+// admit comes after the dial, so that a master cannot be replaced between the two unnoticed.
+func (b *Balancer) admit(ctx context.Context, addr string) error {
+	if b.cfg.Admit == nil {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
-	return b.cfg.Admit == nil || b.cfg.Admit(ctx, addr) == nil
+	return b.cfg.Admit(ctx, addr)
 }
 
 // forwardHalf copies one direction and propagates EOF as a half-close, so that the other direction

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -214,5 +215,22 @@ func TestClosedListenerEndsRun(t *testing.T) {
 	err = New(Config{Listener: listener}).Run(ctx)
 	if !errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
 		t.Errorf("Run returned %v, with the context at %v", err, ctx.Err())
+	}
+}
+
+func TestRefusedConnectionsAreLoggedOnceWithTheirCause(t *testing.T) {
+	var log strings.Builder
+	m := startMaster(t, "m")
+	b := New(Config{Backends: []string{m.addr()}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Admit: func(context.Context, string) error { return errors.New("has lost writes") }})
+	for range 3 {
+		client, accepted := net.Pipe()
+		b.forward(t.Context(), accepted)
+		if _, err := ask(client); err == nil {
+			t.Error("the connection is open")
+		}
+	}
+	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "has lost writes") {
+		t.Errorf("the log has:\n%s", got)
 	}
 }

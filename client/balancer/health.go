@@ -44,15 +44,15 @@ func (b *Balancer) watchHealth(ctx context.Context) error {
 	return nil
 }
 
-// check runs one health check. reached tells that the master accepted a connection or responded
-// during it, whatever the result.
+// check runs one health check. reached tells that it had a connection to the master, whatever the
+// result. Silence on a reused one may be mere overload: the next check has to connect, and finds out.
 func (b *Balancer) check(ctx context.Context, addr string) (reached bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	var alive atomic.Bool
 	err = b.cfg.Check(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		ConnectDone:          func(_, _ string, err error) { alive.CompareAndSwap(false, err == nil) },
-		GotFirstResponseByte: func() { alive.Store(true) },
+		ConnectDone: func(_, _ string, err error) { alive.CompareAndSwap(false, err == nil) },
+		GotConn:     func(httptrace.GotConnInfo) { alive.Store(true) },
 	}), addr)
 	return alive.Load(), err
 }

@@ -7,12 +7,19 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"testing"
 	"time"
 )
 
 func TestClientsStayWhileNoMasterIsBetter(t *testing.T) {
-	unready := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) }))
+	unready := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			<-r.Context().Done()
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(http.StatusInternalServerError)
+	}))
 	defer unready.Close()
 	responds := func(ctx context.Context) error {
 		request, _ := http.NewRequestWithContext(ctx, http.MethodGet, unready.URL, nil)
@@ -31,6 +38,15 @@ func TestClientsStayWhileNoMasterIsBetter(t *testing.T) {
 		conn.Close()
 		return context.DeadlineExceeded
 	}
+	// After responds, this reuses its connection.
+	slow := func(ctx context.Context) error {
+		ctx, giveUp := context.WithCancel(ctx)
+		defer giveUp()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: giveUp})
+		request, _ := http.NewRequestWithContext(ctx, http.MethodGet, unready.URL+"/slow", nil)
+		_, err := unready.Client().Do(request)
+		return err
+	}
 	silent := func(context.Context) error { return context.DeadlineExceeded }
 	ready := func(context.Context) error { return nil }
 
@@ -41,6 +57,8 @@ func TestClientsStayWhileNoMasterIsBetter(t *testing.T) {
 	}{
 		"no quorum":                  {[]state{responds, responds, responds}, []state{responds, responds, responds}, false},
 		"overload":                   {[]state{silent, accepts, accepts}, []state{silent, accepts, accepts}, false},
+		"slow on an open connection": {[]state{responds, slow}, []state{silent, silent}, false},
+		"gone behind an open one":    {[]state{responds, slow, silent}, []state{silent, silent, silent}, true},
 		"another master is ready":    {[]state{responds, responds}, []state{ready, ready}, true},
 		"another master recovers":    {[]state{accepts, accepts, accepts, accepts}, []state{accepts, accepts, ready, ready}, true},
 		"the master's host has gone": {[]state{silent, silent}, []state{silent, silent}, true},
