@@ -15,11 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/xebec-io/xebec/api/kv"
 	"github.com/xebec-io/xebec/apiserver"
 	"github.com/xebec-io/xebec/apiserver/apitest"
 	"github.com/xebec-io/xebec/apiserver/authn"
-	"github.com/xebec-io/xebec/apiserver/storage"
 	"github.com/xebec-io/xebec/apiserver/storage/storagetest"
 	"github.com/xebec-io/xebec/etcd/etcdtest"
 )
@@ -143,51 +141,6 @@ func TestQuotaOnThreeMasters(t *testing.T) {
 	if len(list.Items) != allowed || created.Load() != allowed || used(t, ctx, masters[2]) != fmt.Sprint("configmaps=", allowed) {
 		t.Errorf("there are %d objects, %d creations succeeded, the quota has %s; %d are allowed", len(list.Items), created.Load(), used(t, ctx, masters[2]), allowed)
 	}
-}
-
-// laggingStore is a store whose watches deliver nothing between pause and resume.
-type laggingStore struct {
-	storage.KV
-	paused atomic.Pointer[chan struct{}]
-	// afterTxn is called after each transaction on a config map.
-	afterTxn func(succeeded bool)
-}
-
-func (s *laggingStore) pause() { s.paused.Store(new(make(chan struct{}))) }
-
-func (s *laggingStore) resume() {
-	if paused := s.paused.Swap(nil); paused != nil {
-		close(*paused)
-	}
-}
-
-func (s *laggingStore) Txn(ctx context.Context, r *kv.TxnRequest) (*kv.TxnResponse, error) {
-	resp, err := s.KV.Txn(ctx, r)
-	if err == nil && len(r.If) > 0 && strings.HasPrefix(string(r.If[0].Key), "/registry/configmaps/default/") {
-		s.afterTxn(resp.Succeeded)
-	}
-	return resp, err
-}
-
-func (s *laggingStore) Watch(ctx context.Context, r kv.WatchRequest) (storage.Watch, error) {
-	w, err := s.KV.Watch(ctx, r)
-	return laggingWatch{w, s}, err
-}
-
-type laggingWatch struct {
-	storage.Watch
-	store *laggingStore
-}
-
-func (w laggingWatch) Next(ctx context.Context) (kv.WatchResponse, error) {
-	resp, err := w.Watch.Next(ctx)
-	if paused := w.store.paused.Load(); paused != nil {
-		select {
-		case <-*paused:
-		case <-ctx.Done():
-		}
-	}
-	return resp, err
 }
 
 func TestDeletionIsChargedToAQuotaThatIsNotCachedYet(t *testing.T) {
