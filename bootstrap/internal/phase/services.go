@@ -7,23 +7,18 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
-	"path/filepath"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/certs"
 	"github.com/xebec-io/xebec/bootstrap/internal/host"
 	"github.com/xebec-io/xebec/internal/diskspace"
 	"github.com/xebec-io/xebec/internal/kube/condition"
 	"github.com/xebec-io/xebec/internal/wait"
-	"github.com/xebec-io/xebec/internal/wellknown/identity"
 	"github.com/xebec-io/xebec/network"
 )
 
@@ -45,22 +40,6 @@ func (c Cluster) flags(h host.Host, r host.Role) []string {
 		"--name", h.Name(), "--data-dir", h.DataDir(r), "--cert-dir", h.CertDir(r),
 		"--cluster-cidr", c.PodRanges.String(), "--service-cluster-ip-range", c.ServiceRanges.String(), "--cluster-domain", c.Domain,
 	}
-}
-
-// Client connects to the master at host:port with a certificate from dir, or anonymously if its name
-// is empty. It bypasses HTTP proxies.
-func Client(master, dir, certificate string) (*kubernetes.Clientset, *rest.Config, error) {
-	config := &rest.Config{
-		Host: "https://" + master, Timeout: 10 * time.Second, QPS: -1, Proxy: http.ProxyURL(nil),
-		TLSClientConfig: rest.TLSClientConfig{
-			ServerName: identity.APIServerName, CAFile: filepath.Join(dir, certs.ClusterCA+".crt"),
-		},
-	}
-	if certificate != "" {
-		config.CertFile, config.KeyFile = filepath.Join(dir, certificate+".crt"), filepath.Join(dir, certificate+".key")
-	}
-	k, err := kubernetes.NewForConfig(config)
-	return k, config, err
 }
 
 // AwaitMaster waits until the master serves the API.
@@ -86,11 +65,6 @@ func masterReady(ctx context.Context, k kubernetes.Interface) error {
 	return k.Discovery().RESTClient().Get().AbsPath("/readyz").MaxRetries(0).Do(ctx).Error()
 }
 
-// closeConnections is needed because a client with a proxy function has a transport of its own.
-func closeConnections(k *kubernetes.Clientset) {
-	utilnet.CloseIdleConnectionsFor(k.RESTClient().(*rest.RESTClient).Client.Transport)
-}
-
 // AwaitListener waits until a service accepts connections at one of the addresses (host:port),
 // which it does once it has accepted its settings.
 func AwaitListener(ctx context.Context, h host.Host, r host.Role, addresses ...string) error {
@@ -112,11 +86,15 @@ func AnyListens(ctx context.Context, addresses []string) error {
 // AwaitNode waits until the node is Ready, as seen through the API at host:port. The condition may
 // be left from an earlier run, so the kubelet must also have renewed its Lease after since.
 func AwaitNode(ctx context.Context, h host.Host, api string, since time.Time) error {
-	k, _, err := Client(api, h.CertDir(host.Node), certs.Kubelet)
-	if err != nil {
-		return err
-	}
-	return await(ctx, h, host.Node, func(ctx context.Context) error { return nodeReady(ctx, k, h.Name(), since) })
+	var k *kubernetes.Clientset
+	return await(ctx, h, host.Node, func(ctx context.Context) (err error) {
+		if k == nil { // The node may first have to replace a damaged certificate.
+			if k, _, err = Client(api, h.CertDir(host.Node), certs.Kubelet); err != nil {
+				return err
+			}
+		}
+		return nodeReady(ctx, k, h.Name(), since)
+	})
 }
 
 // NodeReady is one check of AwaitNode.

@@ -10,7 +10,6 @@ import (
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
 
 	"github.com/xebec-io/xebec/bootstrap/internal/addon"
 	"github.com/xebec-io/xebec/bootstrap/internal/enroll"
@@ -29,13 +28,7 @@ func (a *Agent) callCluster(ctx context.Context, r Request) (response Response, 
 	if err != nil {
 		return response, err
 	}
-	// One transport serves all clients, so that a master does not keep a connection for each request.
-	transport, err := rest.TransportFor(config)
-	if err != nil {
-		return response, err
-	}
-	defer utilnet.CloseIdleConnectionsFor(transport)
-	config = &rest.Config{Host: config.Host, Transport: transport, Timeout: config.Timeout, QPS: -1}
+	defer utilnet.CloseIdleConnectionsFor(config.Transport) // or a master would keep one for each request
 	k, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return response, err
