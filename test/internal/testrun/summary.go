@@ -71,7 +71,8 @@ func summarize(run *testjson.Execution, interrupted bool) summary {
 	for _, tc := range testjson.FilterFailedUnique(failures) {
 		s.Failed++
 		output := run.OutputLines(tc)
-		s.failed = append(s.failed, fmt.Sprintf("%s: %.300s", fullName(tc), cmp.Or(lastMatch(panicLine, output), lastMatch(testLine, output), lastMatch(logLine, output), "see above")))
+		message := cmp.Or(lastMatch(panicLine, output), lastMatch(testLine, output), lastMatch(logLine, output), "see above")
+		s.failed = append(s.failed, fmt.Sprintf("%s: %.300s%.500s", fullName(tc), message, programError(output)))
 	}
 	for _, tc := range run.Skipped() {
 		reason := cmp.Or(lastMatch(logLine, run.OutputLines(tc)), "no reason given")
@@ -99,6 +100,22 @@ func lastMatch(pattern *regexp.Regexp, output []string) string {
 	for _, line := range slices.Backward(output) {
 		if match := pattern.FindStringSubmatch(line); match != nil {
 			return match[1]
+		}
+	}
+	return ""
+}
+
+// programError returns the error of xebec that a test's last message quotes, as a further line. CI may
+// keep only the end of the output, and "exit status 1" explains nothing.
+func programError(output []string) (quoted string) {
+	for _, line := range slices.Backward(output) {
+		switch text := strings.TrimSpace(line); {
+		case testLine.MatchString(line):
+			return quoted
+		case logLine.MatchString(line):
+			quoted = ""
+		case strings.HasPrefix(text, "xebec: "):
+			quoted = "\n         " + text
 		}
 	}
 	return ""
