@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/containerd/containerd/v2/client"
@@ -51,8 +50,8 @@ func (r *Runtime) sweep(ctx context.Context, last predecessor) {
 			err = errors.Join(err, r.removeDeletedBundles())
 			swept = err == nil && !remaining
 		}
-		if err = errors.Join(err, r.killOrphanedShims(), r.deleteAbandonedContainers(ctx)); err != nil && ctx.Err() == nil {
-			r.Logger.Warn("cleaning up after the previous containerd failed, will retry", "err", err)
+		if err = errors.Join(err, r.killOrphanedShims(), r.deleteAbandonedContainers(ctx), r.deleteFailedTasks(ctx)); err != nil && ctx.Err() == nil {
+			r.Logger.Warn("removing what containerd has left behind failed, will retry", "err", err)
 		}
 	}
 }
@@ -62,24 +61,6 @@ func (r *Runtime) removeDeletedBundles() error {
 	hidden, err := filepath.Glob(filepath.Join(r.bundles(), "*", ".*"))
 	for _, bundle := range hidden {
 		err = errors.Join(err, mount.RemoveAll(bundle))
-	}
-	return err
-}
-
-// deleteAbandonedContainers deletes the containers that were never started and have lost their
-// bundle. A shim does not know a container whose creation was cut off, but runc completes it. Its
-// init process then waits forever, and keeps the pod's cgroup from being removed.
-func (r *Runtime) deleteAbandonedContainers(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, sweepInterval)
-	defer cancel()
-	for program, state := range r.ociRuntimes() {
-		waiting, _ := filepath.Glob(filepath.Join(state, "*", "*", "exec.fifo"))
-		for _, fifo := range waiting {
-			dir := filepath.Dir(fifo)
-			if _, e := os.Stat(filepath.Join(r.bundles(), strings.TrimPrefix(dir, state))); errors.Is(e, os.ErrNotExist) {
-				err = errors.Join(err, r.deleteContainer(ctx, program, dir))
-			}
-		}
 	}
 	return err
 }
